@@ -10,10 +10,11 @@ Read next: ``protocols/traversal/discovery.py``.
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from p2pkit.core import Address, Recent
+from p2pkit.core import Address
 from p2pkit.faults.link import Chance
 
 KINDS = ("full-cone", "address-restricted", "port-restricted", "symmetric")
@@ -22,6 +23,7 @@ TIMEOUT_S = 30
 """How long a router remembers a silent flow; Linux's default for UDP."""
 
 MAX_FLOWS = 65_536
+"""A router with so many holes drops the packets of new flows."""
 
 
 class Home(NamedTuple):
@@ -39,20 +41,22 @@ class Nat:
     def __init__(self, home: Home) -> None:
         self.home = home
         # (inside address, peer) -> outside port, which a symmetric router draws
-        self._ports = Recent[tuple[Address, Address], int](MAX_FLOWS)
+        self._ports: dict[tuple[Address, Address], int] = {}
         # (outside port, who may send to it) -> inside address, and until when
-        self._holes = Recent[tuple[int, Any], tuple[Address, float]](MAX_FLOWS)
+        self._holes = OrderedDict[tuple[int, Any], tuple[Address, float]]()
 
     def outbound(
         self, source: Address, to: Address, now_s: float, rng: Chance
-    ) -> Address:
-        """Open a hole for the answer; return the source as the outside sees it."""
+    ) -> Address | None:
+        """Open a hole, if there is room; return the source as the outside sees it."""
+        self._expire(now_s)
         kind, port = self.home.kind, source[1]
         if kind == "symmetric":
-            port = self._ports.get((source, to), 0)
-            if self._behind(port, to, now_s) != source:
-                port = self._free_port(to, now_s, rng)
-                self._ports.put((source, to), port)
+            port = self._ports.get((source, to)) or self._free_port(to, rng)
+        if not self._has_room(port, to):
+            return None
+        if kind == "symmetric":
+            self._ports[source, to] = port
         self._open(port, to, source, now_s)
         if kind == "address-restricted":
             self._open(port, to[0], source, now_s)
@@ -62,24 +66,30 @@ class Nat:
 
     def inbound(self, sender: Address, port: int, now_s: float) -> Address | None:
         """Return who gets a datagram from outside; None if it finds no hole."""
+        self._expire(now_s)
         for who in (sender, sender[0], "anybody"):
-            if inside := self._behind(port, who, now_s):
+            if (port, who) in self._holes and self._has_room(port, sender):
+                inside, _ = self._holes[port, who]
                 self._open(port, sender, inside, now_s)
                 return inside
         return None
 
+    def _has_room(self, port: int, peer: Address) -> bool:
+        return (port, peer) in self._holes or len(self._holes) < MAX_FLOWS
+
     def _open(self, port: int, who: Any, inside: Address, now_s: float) -> None:
-        self._holes.put((port, who), (inside, now_s + self.home.timeout_s))
-        self._holes.move_to_end((port, who))
+        self._holes[port, who] = inside, now_s + self.home.timeout_s
+        self._holes.move_to_end((port, who))  # so the first is the next to expire
 
-    def _behind(self, port: int, who: Any, now_s: float) -> Address | None:
-        inside, until_s = self._holes.get((port, who), (None, 0.0))
-        return inside if now_s < until_s else None
+    def _expire(self, now_s: float) -> None:
+        while self._holes and next(iter(self._holes.values()))[1] <= now_s:
+            (_, who), (inside, _) = self._holes.popitem(last=False)
+            self._ports.pop((inside, who), None)
 
-    def _free_port(self, to: Address, now_s: float, rng: Chance) -> int:
+    def _free_port(self, to: Address, rng: Chance) -> int:
         while True:
             port = 1024 + int(rng.random() * (65_536 - 1024))
-            if self._behind(port, to, now_s) is None:
+            if (port, to) not in self._holes:
                 return port
 
 
