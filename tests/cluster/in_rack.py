@@ -182,6 +182,7 @@ def test_two_clusters_share_a_client_and_leave_it_open_and_without_tasks() -> No
         ({"workers": 3, "timeout_s": 2}, "2 of 3 workers"),
         ({"listen": f"{SWITCH_IP}:8786"}, "another listen="),
         ({"interface": "ib7"}, "cannot run nodes.*ib7"),
+        ({"interface": "lo"}, "lo is a loopback"),
     ],
 )
 def test_what_keeps_a_cluster_from_starting_is_said(options: Any, said: str) -> None:

@@ -73,6 +73,7 @@ def test_a_launcher_refuses_what_makes_no_sense(options: Any, said: str) -> None
     [
         ({"launcher": "tcp://127.0.0.1:8786"}, "such as DaskLauncher"),
         ({"launcher": DaskLauncher(), "addresses": "own"}, "over many machines"),
+        ({"launcher": DaskLauncher(), "routers": {"symmetric": [1]}}, "one machine"),
         ({"launcher": DaskLauncher()}, r"pip install 'p2pkit\[dask\]'"),
     ],
 )

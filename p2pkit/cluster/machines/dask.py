@@ -30,6 +30,8 @@ from p2pkit.core import Address, ClusterError, SpawnFailed, brief, parse_address
 LOOK_S = 0.1
 """Time between two looks at what Dask says of workers and tasks."""
 
+LOOPBACKS = "lo", "lo0"  # on Linux, on macOS
+
 
 class DaskLauncher:
     """Runs the host processes of clusters on the workers of a Dask scheduler.
@@ -128,6 +130,13 @@ class DaskWorkers:
             reason = (
                 f"the worker {local[0]} is on a loopback, where nodes of other "
                 "machines cannot reach its own: start it with --host or --interface"
+            )
+            raise SpawnFailed(reason)
+        interface = self._launcher.interface
+        if interface in LOOPBACKS and len(set(map(_ip_of, threads))) > 1:
+            reason = (
+                f"{interface} is a loopback, where nodes of other machines are out of "
+                "reach: give the launcher another interface=, or none"
             )
             raise SpawnFailed(reason)
 

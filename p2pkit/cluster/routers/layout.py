@@ -51,6 +51,9 @@ class Layout(Addresses):
 
     def __init__(self, wanted: Placement, traversal: Any, options: Options) -> None:
         super().__init__("own", options.port, alone=True)
+        if options.carrier == "real" and options.launcher is not None:
+            reason = "routers are built on one machine: leave out launcher= or routers="
+            raise ClusterError(reason)
         if options.carrier == "real" and options.network != "private":
             reason = 'routers need network="private", or carrier="virtual": give one'
             raise ClusterError(reason)
