@@ -15,7 +15,7 @@ from benchmarks.report import figure, line
 from p2pkit.classroom.routers import dht
 from p2pkit.cluster.routers.namespaces import why_no_routers
 
-NODES, LOOKUPS = 300, (1000, 200)  # by mix: on sockets, relays are waited for
+NODES, LOOKUPS = 300, 1000
 CARRIERS: dict[str, dict[str, Any]] = {
     "virtual": {"carrier": "virtual"},
     "sockets": {"network": "private", "processes": 2},
@@ -29,9 +29,9 @@ def main() -> None:
         if carrier == "sockets" and (refused := why_no_routers()):
             line({"what": "routers on sockets", "refused": refused})
             continue
-        for mix, lookups in zip(MIXES, LOOKUPS, strict=True):
+        for mix in MIXES:
             name, began_s = f"{' and '.join(mix)}, {carrier}", time.perf_counter()
-            verdict, traffic = dht(NODES, mix, lookups, seed=7, **CARRIERS[carrier])
+            verdict, traffic = dht(NODES, mix, LOOKUPS, seed=7, **CARRIERS[carrier])
             assert traffic is not None
             took_s, sent = (
                 time.perf_counter() - began_s,

@@ -8,14 +8,16 @@ from random import Random
 
 import pytest
 
-from p2pkit import Cluster
+from p2pkit import Cluster, check
 from p2pkit.classroom.routers import dht, matrix, side_by_side, street
 from p2pkit.cluster import Router
 from p2pkit.cluster.routers.namespaces import why_no_routers
-from p2pkit.core import PeerUnreachable
+from p2pkit.core import Delivered
+from p2pkit.faults import Link
 from p2pkit.faults.nat import KINDS
-from p2pkit.protocols import BitTorrent, Kademlia, Rumor
+from p2pkit.protocols import BitTorrent, Kademlia, Plumtree, Rumor
 from tests.cluster.private import needs_private_network
+from tests.cluster.talker import Talker
 from tests.sizes import large, thorough
 
 pytestmark = pytest.mark.timeout(300, method="thread")
@@ -119,6 +121,27 @@ def test_coturns_client_relays_all_messages_and_needs_the_password():
         assert relay.poll() is None
 
 
+@thorough  # it gives each test a second, which takes a quiet machine
+@pytest.mark.skipif(not shutil.which("stun"), reason="apt install stun-client")
+def test_a_client_of_rfc_3489_finds_the_same_kinds(real):
+    node = (
+        "-m p2pkit node turn --allow-outside --listen 198.18.254.3:3478 "
+        "--set other=198.18.254.4:3479"
+    )
+    expected = {
+        2: "Independent Mapping, Independent Filter",
+        3: "Independent Mapping, Address Dependent Filter",
+        4: "Independent Mapping, Port Dependent Filter",
+        5: "Dependent Mapping",
+    }
+    with real.spawn([sys.executable, *node.split()]) as server:
+        server.wait_line("ready", 60)
+
+        for i, kind in expected.items():
+            client = real.spawn(real.routers.behind(i, ["stun", "198.18.254.3"]))
+            assert f"Primary: {kind}" in output(client)
+
+
 def test_a_capture_shows_one_punch_with_two_sources(real):
     with real.routers.capture(4) as sides, real.capture() as everywhere:
         real.routers.path(4, 1)
@@ -135,17 +158,22 @@ def test_a_capture_shows_one_punch_with_two_sources(real):
 
 @both
 def test_a_hole_opens_from_inside_and_closes_in_silence(where):
-    config = Kademlia.Config(timeout_s=1.0, resend_s=0.2, look_around_s=3600)
-    routers, outside = Router("port-restricted", 1, timeout_s=2), ("198.18.1.1", 6881)
-    with Cluster(
-        Kademlia, 2, 1, routers=routers, traversal=False, config=config, **where
-    ) as cluster:
-        cluster.advance(3)
-        with pytest.raises(PeerUnreachable):
-            cluster[0].ping(outside)
+    routers = [
+        Router("port-restricted", node, timeout_s)
+        for node, timeout_s in {1: 3600, 2: 1, 3: 3600}.items()
+    ]
+    with Cluster(Talker, 4, 1, routers=routers, traversal=False, **where) as cluster:
+        public, silent, forgotten, remembered = cluster
+        forgotten.say(public.address)
+        remembered.say(public.address)
+        cluster.wait_until(lambda _: public.heard() == 2)
+        cluster.advance(1.2)  # any longer changes nothing
 
-        calls = [(1, "ping", (cluster[0].address,)), (0, "ping", (outside,))]
-        assert cluster.call_many(calls) == [cluster[0].id, cluster[1].id]
+        for i in (1, 2, 3):
+            public.say((f"198.18.{i}.1", 6881))
+
+        cluster.wait_until(lambda _: remembered.heard())
+        assert (silent.heard(), forgotten.heard()) == (0, 0)
 
 
 @both
@@ -184,6 +212,55 @@ def test_lookups_are_right_with_two_thirds_behind_routers(where, nodes):
     assert verdict.exact >= 0.99 * verdict.total
     assert traffic.sent["direct"].messages > 0
     assert traffic.relayed_share < 0.01
+
+
+def lookups_are_right(cluster, fault):
+    fault()
+    return check.k_closest(cluster, lookups=5).exact == 5
+
+
+def gossip_reaches_all(cluster, fault):
+    fault()
+    cluster[-1].broadcast(b"news")
+    cluster.wait_until(
+        lambda _: len(list(cluster.trace.of(Delivered))) >= len(cluster.alive)
+    )
+    told = {one.node for one in cluster.trace.of(Delivered)}
+    return told == {one.name for one in cluster.alive}
+
+
+def swarm_shares(cluster, fault):
+    data = Random(7).randbytes(100_000)
+    magnet = cluster[-1].share("film", data)
+    first = cluster[-2].fetch(magnet)
+    fault()
+    rest = cluster.call_many([(i, "fetch", (magnet,)) for i in range(4, 10)])
+    return {first, *rest} == {data}
+
+
+@thorough
+@both
+@pytest.mark.parametrize(
+    ("kind", "works"),
+    [
+        (Kademlia, lookups_are_right),
+        (Plumtree, gossip_reaches_all),
+        (BitTorrent, swarm_shares),
+    ],
+)
+def test_protocols_outlive_loss_restarts_and_a_dead_relay(where, kind, works):
+    routers = {"symmetric": 1 / 3, "port-restricted": 1 / 3}
+
+    def fault():
+        assert cluster.routers.path(11, 10) == "relayed"
+        cluster.kill(max(cluster.routers.traffic().relays))
+        cluster.restart([5, 9])
+
+    with Cluster(
+        kind, 12, 2, seed=7, routers=routers, link=Link(loss=0.03), **where
+    ) as cluster:
+        assert works(cluster.wait_ready(), fault)
+        assert len(cluster.alive) == 11
 
 
 @needs_routers

@@ -5,10 +5,10 @@ from random import Random
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.classroom.routers import keep_alive
+from p2pkit.classroom.routers import keep_alive, matrix, street
 from p2pkit.cluster import Router
 from p2pkit.core import ClusterError, Delivered
-from p2pkit.faults import Link, Uniform
+from p2pkit.faults import Link, OneWayCut, Uniform
 from p2pkit.harness.zoo import BUGS, WHOLE, without
 from p2pkit.protocols import (
     BitTorrent,
@@ -17,8 +17,12 @@ from p2pkit.protocols import (
     Rumor,
     Swim,
     TraversalConfig,
+    Turn,
 )
-from p2pkit.protocols.traversal.messages import Allocated
+from p2pkit.protocols.traversal.messages import Allocated, LayerCodec, Punch, Register
+from p2pkit.protocols.traversal.relayed import TurnClient
+from p2pkit.sim import Simulation
+from tests.cluster.talker import Talker
 
 MIXED = {"symmetric": 1 / 3, "port-restricted": 1 / 3}
 
@@ -56,7 +60,7 @@ def test_members_with_datagrams_and_streams_all_see_each_other():
 
 
 def test_a_stream_stays_whole_on_a_bad_link_through_a_relay():
-    link = Link(loss=0.1, duplication=0.1, latency=Uniform(0.01, 0.1))
+    link = Link(loss=0.1, duplication=0.1, corruption=0.05, latency=Uniform(0.01, 0.1))
     data = Random(7).randbytes(200_000)
     with among(BitTorrent, 3, {"symmetric": [1, 2]}, link=link) as cluster:
         assert cluster[2].fetch(cluster[1].share("film", data)) == data
@@ -73,6 +77,108 @@ def test_any_reachable_node_relays_and_a_dead_one_is_replaced():
             assert relay != "n00"
             cluster.kill(relay)
             cluster.advance(15)
+
+
+def arrives(cluster, source, target, within_s=2.0):
+    before = cluster[target].heard()
+    cluster[source].say(cluster[target].address)
+    cluster.advance(within_s)
+    return cluster[target].heard() > before
+
+
+@pytest.mark.parametrize("pair", [(7, 8), (4, 8), (8, 4)])
+def test_a_pair_without_a_hole_is_relayed_before_any_timer_rings(pair):
+    with among(Talker, traversal=TraversalConfig(resend_s=1.0)) as cluster:
+        cluster.advance(1)
+
+        assert arrives(cluster, *pair, within_s=0.2)
+
+
+@pytest.mark.parametrize("cut", [(3, 4), (4, 3)])
+def test_a_one_way_path_is_relayed_until_it_works_both_ways(cut):
+    with among(Talker, 5, {"full-cone": [3, 4]}) as cluster:
+        with cluster.faults(OneWayCut(*([cluster[i].address] for i in cut))):
+            assert arrives(cluster, 3, 4)
+            assert arrives(cluster, 4, 3)
+            assert cluster.routers.path(3, 4) == "relayed"
+
+        assert all(arrives(cluster, 3, 4) for _ in range(6))
+        assert cluster.routers.path(3, 4) == "direct"
+
+
+@pytest.mark.parametrize(
+    ("kind", "password"), [(Punch, "wrong"), (Register, "wrong"), (Punch, "p2pkit")]
+)  # the last is a copy of a true punch, from another address
+def test_a_stranger_takes_no_name(kind, password):
+    codec = LayerCodec(Talker.codec, TraversalConfig(password=password))
+    with among(Talker) as cluster:
+        cluster.advance(1)
+
+        for i in range(3):
+            cluster[8].send_raw(
+                cluster[i].address, codec.encode(kind(cluster[4].address))
+            )
+        cluster.advance(1)
+
+        assert arrives(cluster, 0, 4)
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_all_kinds_meet_though_a_fifth_of_the_packets_is_lost(seed):
+    with street(seed, carrier="virtual", link=Link(loss=0.2)) as cluster:
+        assert "none" not in matrix(cluster).values()
+
+
+def test_a_refused_permission_costs_no_other_peer_its_path():
+    with among(Talker, traversal=TraversalConfig(max_peers=1)) as cluster:
+        assert arrives(cluster, 8, 7)
+
+        assert not arrives(cluster, 8, 6)
+
+        assert arrives(cluster, 7, 8)
+        assert len(list(cluster.trace.of(Allocated))) == 1
+
+
+def test_dead_relays_cost_no_waiting_message():
+    meet = TraversalConfig(rendezvous=(("198.18.0.1", 6881),))
+    with among(Talker, 9, {"symmetric": 2 / 3}, traversal=meet) as cluster:
+        cluster.advance(1)
+        cluster.kill([1, 2])
+
+        for i in range(3, 8):
+            cluster[i].say(cluster[8].address)
+        cluster.advance(6)
+
+        assert cluster[8].heard() == 5
+
+
+def test_no_relay_is_asked_again_while_another_is_untried():
+    sim, relays = Simulation(seed=7), [(f"192.0.2.{i}", 7) for i in (1, 2, 3)]
+    ctx = sim.add("client", Turn, ("192.0.2.9", 7)).protocol.ctx
+    client, asked = TurnClient(ctx, TraversalConfig(), Talker.codec), []
+
+    for _ in range(6):
+        client.expect(("192.0.2.8", 7), relays, pytest.fail)
+        asked.append(client.server)
+        sim.advance(3)
+
+    assert asked == relays * 2
+
+
+@pytest.mark.parametrize("pair", [(3, 4), (4, 3)])
+@pytest.mark.parametrize(
+    "fault", ["kill relay", "restart relay", "restart n03", "restart n04"]
+)
+def test_a_call_outlives_a_fault_on_its_relayed_path(fault, pair):
+    with among(Kademlia, 5, {"symmetric": [3, 4]}) as cluster:
+        assert cluster.routers.path(3, 4) == "relayed"
+        (relay,) = cluster.routers.traffic().relays
+        verb, whom = fault.replace("relay", relay).split()
+
+        getattr(cluster, verb)(whom)
+
+        caller, called = (cluster[i] for i in pair)
+        assert caller.ping(called.address) == called.id
 
 
 def test_introductions_are_spread_and_outlive_most_public_nodes():

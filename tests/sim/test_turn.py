@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from p2pkit.core import LocalProtocolError, Protocol
+from p2pkit.core import LocalProtocolError, Protocol, RemoteProtocolError
 from p2pkit.protocols import Turn, TurnConfig
 from p2pkit.protocols.traversal import stun
 from p2pkit.protocols.traversal.stun import Attribute as A
@@ -144,6 +144,33 @@ def test_lent_sockets_pause_and_end_with_their_node():
     assert desk.heard().get(A.DATA) == b"hello"
     desk.server.kill()
     assert relayed not in desk.sim.scheduler.listeners
+
+
+@pytest.mark.parametrize(
+    ("refused", "error", "said"),
+    [
+        ("all", 401, "error 401"),
+        ("changes", 420, "error 420"),
+        ("all", 0, "without an address"),
+    ],
+)
+def test_discovery_tells_a_refusal_from_silence(refused, error, said):
+    class Refusing(Turn):
+        def receive(self, sender, message):
+            if refused == "all" or message.get(A.CHANGE_REQUEST):
+                self.ctx.send(sender, message.answer({}, error=error))
+            else:
+                seen = {A.XOR_MAPPED_ADDRESS: PEER, A.OTHER_ADDRESS: SERVER}
+                self.ctx.send(sender, message.answer(seen))
+
+    sim = Simulation(seed=7)
+    sim.add("server", Refusing, SERVER)
+
+    asked = sim.add("client", Turn, PEER).protocol.discover(SERVER)
+    sim.advance(1)
+
+    assert isinstance(asked.error, RemoteProtocolError)
+    assert said in str(asked.error)
 
 
 def test_signed_nonsense_never_crashes_it():

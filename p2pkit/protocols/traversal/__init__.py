@@ -6,6 +6,7 @@ Read in this order:
 - ``discovery.py``, ``stun_server.py``: who am I from outside, behind which router?
 - ``rendezvous.py``: a public node introduces two others; keep-alives.
 - ``punching.py``: both send at once, and each opens its own router.
+- ``paths.py``: a handshake proves a route; a direct one replaces a relayed one.
 - ``turn.py``, ``allocation.py``: a relay, the last resort; ``relayed.py``: its client.
 - ``streams.py``: streams over the holes, which only datagrams pass.
 - ``layer.py``: all of it below any protocol of the kit.

@@ -22,6 +22,7 @@ from p2pkit.core import (
 from p2pkit.core.context import BindContext
 from p2pkit.protocols.traversal.stun import (
     COOKIE,
+    REASONS,
     REQUEST,
     Attribute,
     Binding,
@@ -79,6 +80,19 @@ class Discovery:
         answer = CODEC.decode(data)
         if not isinstance(answer, Binding) or not answer.tid.startswith(self.prefix):
             raise RemoteProtocolError("answer nobody waits for")
+        if answer.error:
+            meaning = REASONS.get(answer.error, "see RFC 8489")
+            self._give_up(sender, f"with error {answer.error} ({meaning})")
+        elif answer.get(Attribute.XOR_MAPPED_ADDRESS) is None:
+            self._give_up(sender, "without an address in the form of RFC 8489")
+        else:
+            self._on_answer(sender, answer)
+
+    def _give_up(self, server: Address, how: str) -> None:
+        reason = f"{format_address(server)} answers {how}: name another STUN server"
+        self.operation.fail(RemoteProtocolError(reason))
+
+    def _on_answer(self, sender: Address, answer: Binding) -> None:
         seen = answer.address(Attribute.XOR_MAPPED_ADDRESS)
         its_round, change = answer.tid[12:14]
         if change:

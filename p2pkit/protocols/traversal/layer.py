@@ -4,7 +4,7 @@ What it shows: the protocol stays as it is. It sends to a peer's name; the layer
 the message until there is a path, and tells it the name of whoever sent one. Paths are
 kept alive only while they are used. Every node has all the roles in it: whether it
 relays is decided by those who can reach it.
-Read first: ``rendezvous.py``, ``punching.py``, ``relayed.py``.
+Read first: ``rendezvous.py``, ``punching.py``, ``paths.py``, ``relayed.py``.
 """
 
 from __future__ import annotations
@@ -26,7 +26,8 @@ from p2pkit.core.context import BindContext
 from p2pkit.protocols.traversal import messages as m
 from p2pkit.protocols.traversal import stun
 from p2pkit.protocols.traversal.discovery import Discovered, Discovery
-from p2pkit.protocols.traversal.punching import Path, Paths, Route
+from p2pkit.protocols.traversal.paths import Path, Paths, Route
+from p2pkit.protocols.traversal.punching import Punching
 from p2pkit.protocols.traversal.relayed import TurnClient
 from p2pkit.protocols.traversal.rendezvous import Registration, Rendezvous
 from p2pkit.protocols.traversal.streams import Streams
@@ -37,6 +38,9 @@ from p2pkit.protocols.traversal.turn import Client, TurnServer
 MAX_WAITING, MAX_SEARCHES, MAX_STRAYS = 128, 4096, 256
 """Messages that wait for one path; paths that are waited for; messages whose sender is
 not known yet."""
+
+SUSPECT_S = 0.8
+"""A relayed path is checked when nothing comes back for so long: relays die."""
 
 UPKEEP: dict[type, str] = {
     **dict.fromkeys((m.Introduce, m.Introduction, m.Punch), "punching"),
@@ -55,7 +59,8 @@ class Layer:
     def __init__(
         self, ctx: BindContext, config: m.TraversalConfig, kind: Any, settings: Any
     ) -> None:
-        self.driver, self.config, self.codec = ctx, config, m.LayerCodec(kind.codec)
+        self.driver, self.config = ctx, config
+        self.codec = m.LayerCodec(kind.codec, config)
         self.ctx = ctx = _context(ctx, send=self._transmit)
         self.stun, self.turn = StunServer(ctx), TurnServer(ctx, config)
         if config.other and ctx.me.address == config.rendezvous[0]:
@@ -64,6 +69,7 @@ class Layer:
         self.registration = Registration(ctx, config)
         self.relay = TurnClient(ctx, config, self.codec)
         self.paths = Paths(ctx, config, self.relay)
+        self.punching = Punching(self.paths)
         self.streams = Streams(ctx, kind, self.send)
         self.waiting: dict[Address, list[Any]] = {}
         self.strays: deque[tuple[Route, Any]] = deque(maxlen=MAX_STRAYS)
@@ -83,11 +89,12 @@ class Layer:
         silence = self.paths.silence(path)
         if silence <= 2:
             self._put(path, message)
-            if silence > 1:
-                self.paths.find(peer)
+            is_suspect = path.is_relayed and self.ctx.now() - path.sent_s > SUSPECT_S
+            if silence > 1 or is_suspect:
+                self.punching.find(peer)
         elif peer not in self.waiting and len(self.waiting) < MAX_SEARCHES:
             self.waiting[peer] = [message]
-            self.paths.find(peer).then(partial(self._on_found, peer))
+            self.punching.find(peer).then(partial(self._on_found, peer))
         elif peer in self.waiting and len(self.waiting[peer]) < MAX_WAITING:
             self.waiting[peer].append(message)
         else:
@@ -102,7 +109,7 @@ class Layer:
             case m.Registered():
                 self.registration.on_registered(sender)
             case m.Introduction() if sender in self.config.rendezvous:
-                self.paths.on_introduction(message)
+                self.punching.on_introduction(sender, message)
             case stun.Binding(kind=stun.REQUEST):
                 self.stun.answer(self.ctx.me.address, sender, message)
             case stun.DataIndication() if sender == self.relay.server:
@@ -122,8 +129,9 @@ class Layer:
     def _from_peer(self, route: Route, message: Any) -> None:
         is_stream = isinstance(message, m.Segment | m.StreamReset)
         if isinstance(message, m.Punch):
-            self.paths.on_punch(route, message)
-            for stray in [one for one in self.strays if one[0] == route]:
+            self.punching.on_punch(route, message)
+            proven = route if message.echo else None
+            for stray in [one for one in self.strays if one[0] == proven]:
                 self.strays.remove(stray)
                 self.ctx.after(0.0, partial(self._from_peer, *stray))
         elif isinstance(message, NOT_FROM_PEERS) or self.protocol.carrier == (
@@ -133,7 +141,7 @@ class Layer:
         elif (peer := self.paths.sender(route)) is None:
             # It overtook its punch, or we were restarted: ask who is there.
             self.strays.append((route, message))
-            self.paths.put(route, m.Punch(self.ctx.me.address, route.by_our_relay))
+            self.paths.punch(route)
         else:
             (self.streams if is_stream else self.protocol).receive(peer, message)
 
@@ -148,6 +156,7 @@ class Layer:
 
     def _put(self, path: Path, message: Any) -> None:
         self._count("relayed" if path.is_relayed else "direct", message)
+        path.sent_s = min(path.sent_s, self.ctx.now())
         self.paths.put(path.route, message)
 
     def _transmit(self, to: Address, message: Any) -> None:
@@ -210,13 +219,21 @@ class Traversing:
         return Discovery(self._layer.ctx, server).operation
 
     def traversal_path(self, peer: Address) -> Operation[str]:
-        paths, told = self._layer.paths, Operation[str]("path")
+        layer, told = self._layer, Operation[str]("path")
+        path = layer.paths.to(peer)
 
-        def tell(search: Operation[bool]) -> None:
-            way = "relayed" if paths.to(peer).is_relayed else "direct"
-            told.finish(way if search.result else "none")
+        def tell() -> None:
+            told.finish("relayed" if path.is_relayed else "direct")
 
-        paths.find(peer).then(tell)
+        def on_found(search: Operation[bool]) -> None:
+            if not search.result:
+                told.finish("none")
+            elif path.is_relayed:  # the relay may only have been faster than the hole
+                layer.ctx.after(layer.config.punches * layer.config.resend_s, tell)
+            else:
+                tell()
+
+        layer.punching.find(peer).then(on_found)
         return told
 
     def traversal_report(self) -> tuple[dict[str, Tally], int]:
@@ -230,7 +247,7 @@ def traversing(kind: Any, config: m.TraversalConfig) -> type[Traversing]:
         reason = "nodes behind routers meet at a public one: name it as rendezvous"
         raise LocalProtocolError(reason)
     body = {
-        "_kind": kind, "_traversal": config, "codec": m.LayerCodec(kind.codec),
+        "_kind": kind, "_traversal": config, "codec": m.LayerCodec(kind.codec, config),
         "Config": kind.Config, "choose_id": staticmethod(kind.choose_id),
     }  # fmt: skip
     return type(kind.__name__, (Traversing,), body)

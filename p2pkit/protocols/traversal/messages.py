@@ -7,6 +7,8 @@ address, to which no packet from outside finds its way.
 from __future__ import annotations
 
 from functools import lru_cache
+from hashlib import blake2s
+from hmac import compare_digest
 from ipaddress import ip_address, ip_network
 from typing import Annotated, Any
 
@@ -22,13 +24,14 @@ from p2pkit.core import (
     Settings,
     parse_address,
 )
-from p2pkit.protocols.traversal.stun import Stun, StunCodec, is_stun
+from p2pkit.protocols.traversal.stun import Stun, StunCodec, is_stun, long_term_key
 
 Seconds = Annotated[float, Meta(gt=0.0, le=86_400.0)]
 Count = Annotated[int, Meta(ge=1)]
 Host = Annotated[str, Meta(max_length=45)]
 Where = tuple[Host, Annotated[int, Meta(ge=1, le=65_535)]]
 Number = Annotated[int, Meta(ge=0, le=1 << 62)]
+Challenge = Annotated[bytes, Meta(max_length=8)]
 
 PRIVATE = tuple(map(ip_network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))
 """RFC 1918."""
@@ -52,7 +55,7 @@ class Registered(Message, frozen=True):
     outside: Where
 
 
-class Introduce(Message, frozen=True):
+class Introduce(Message, frozen=True, omit_defaults=True):
     """To a rendezvous node: tell a peer and me where the other is."""
 
     name: Where
@@ -60,19 +63,21 @@ class Introduce(Message, frozen=True):
     relayed: Where | None = None  # an address that a relay has lent to the caller
 
 
-class Introduction(Message, frozen=True):
+class Introduction(Message, frozen=True, omit_defaults=True):
     peer: Where
     outside: Where
     relayed: Where | None = None
     relays: Annotated[tuple[Where, ...], Meta(max_length=8)] = ()  # reachable nodes
+    changes_ports: bool = False  # one of the two routers does: it may be symmetric
 
 
-class Punch(Message, frozen=True):
-    """Opens the sender's router; if it also arrives, there is a path."""
+class Punch(Message, frozen=True, omit_defaults=True):
+    """Opens the sender's router; if it is answered, there is a path."""
 
     name: Where
-    is_relayed: bool = False
-    is_answer: bool = False
+    is_relayed: bool = False  # by the sender's relay
+    challenge: Challenge = b""  # to be sent back
+    echo: Challenge = b""  # the challenge that this answers
 
 
 class Segment(Message, frozen=True):
@@ -131,23 +136,30 @@ class TurnConfig(Settings, frozen=True, kw_only=True):
 class TraversalConfig(TurnConfig, frozen=True, kw_only=True):
     """Settings of the layer that gets a protocol through routers."""
 
-    user: str = "p2pkit"  # nodes relay for those who have the same credentials
+    # Nodes meet, and relay for, those who have the same credentials
+    user: str = "p2pkit"
     password: str = "p2pkit"
     # Public nodes that introduce others; a cluster names its own, up to 128
     rendezvous: tuple[Address, ...] = ()
     # Between two keep-alives: a third of the 30 s after which Linux forgets a flow
     keep_alive_s: Seconds = 10.0
     resend_s: Seconds = 0.2  # between two punches
-    punches: Count = 4  # in vain, until a relay is used
+    # In vain, until a relay is used although both routers keep ports; and as many
+    # follow when a path has become relayed
+    punches: Count = 4
     timeout_s: Seconds = 5.0  # until a peer is given up
     relays: bool = True  # whether to use them at all
     max_paths: Count = 65_536
 
 
 class LayerCodec:
-    """Three wires on one socket: STUN, the messages above, and a protocol's own."""
+    """Three wires on one socket: STUN, the messages above, and a protocol's own.
+
+    The messages above end with a signature, whose key is made of the password.
+    """
 
     MARK = b"\xffNAT"  # no wire of the kit begins so
+    SIGNATURE_BYTES = 8
     max_bytes = StunCodec.max_bytes
     stun = StunCodec()
     own = MsgpackCodec(
@@ -155,19 +167,27 @@ class LayerCodec:
         max_bytes=1400,
     )  # fmt: skip
 
-    def __init__(self, inner: Codec) -> None:
+    def __init__(self, inner: Codec, config: TraversalConfig) -> None:
         self.inner = inner
+        self.key = long_term_key(config.user, config.realm, config.password)
 
     def encode(self, message: Any) -> bytes:
         if type(message) in self.own.types:
-            return self.MARK + self.own.encode(message)
+            return self._signed(self.own.encode(message))
         return (self.stun if isinstance(message, Stun) else self.inner).encode(message)
 
     def decode(self, data: bytes) -> Any:
         if data.startswith(self.MARK):
-            return self.own.decode(data[len(self.MARK) :])
+            body = data[len(self.MARK) : -self.SIGNATURE_BYTES]
+            if not compare_digest(data, self._signed(body)):
+                raise RemoteProtocolError("wrong signature")
+            return self.own.decode(body)
         if is_stun(data):
             return self.stun.decode(data)
         if len(data) > self.inner.max_bytes:
             raise RemoteProtocolError("message too long")
         return self.inner.decode(data)
+
+    def _signed(self, body: bytes) -> bytes:
+        signature = blake2s(body, key=self.key, digest_size=self.SIGNATURE_BYTES)
+        return self.MARK + body + signature.digest()

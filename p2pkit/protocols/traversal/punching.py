@@ -1,144 +1,115 @@
 """Hole punching: two nodes send to each other at once, and each opens its own router.
 
 What it shows: the first punch dies at the other's router, but leaves a hole in ours, by
-which the other's punch comes in. A punch is answered where it *came from*, which behind
-a symmetric router is not where the rendezvous node saw its sender. If punches stay in
-vain, the caller borrows an address from a relay and has the peer punch at that.
+which the other's punch comes in. That may fail where a router changes ports. There the
+caller at once borrows an address from a relay, and has the peer punch at that too.
+Elsewhere a hole is almost sure, so it spares the relay until some punches were in vain.
 Source: Ford, Srisuresh, Kegel, USENIX 2005, sections 3.2 to 3.4; ICE (RFC 8445) tries
 the same three kinds of address.
-Read next: ``turn.py``.
+Read next: ``paths.py``.
 """
 
 from __future__ import annotations
 
 from functools import partial
-from math import inf
-from typing import Any, NamedTuple
 
-from p2pkit.core import Address, Context, Operation, Recent
+from p2pkit.core import Address, Operation
 from p2pkit.protocols.traversal.messages import (
     Introduce,
     Introduction,
-    PathFound,
     Punch,
-    TraversalConfig,
     is_private,
 )
-from p2pkit.protocols.traversal.relayed import TurnClient
+from p2pkit.protocols.traversal.paths import Paths, Route
 from p2pkit.protocols.traversal.rendezvous import COPIES, meeting_places
 
 BACKOFF = 1.3
 
 
-class Route(NamedTuple):
-    """Where packets to a peer go, and whether by way of our own relay."""
+class Search(Operation[bool]):
+    """One attempt to reach a peer; ends with whether there is a path."""
 
-    address: Address
-    by_our_relay: bool = False
-
-
-class Path:
-    """What we know of the way to one peer."""
-
-    __slots__ = ("heard_s", "is_relayed", "punches", "route", "search")
-
-    def __init__(self, peer: Address) -> None:
-        self.route, self.heard_s = Route(peer), -inf
-        self.is_relayed = False  # by our relay, or by the peer's
-        self.search: Operation[bool] | None = None
-        self.punches = 0  # in this search
+    tries = 0
+    introductions = 0
+    silent = 0  # tries since the last introduction
+    # How far it has come, so that a lost packet does not undo the steps before it
+    offer: tuple[Address, Introduce] | None = None  # of our relay, and through whom
+    candidate: Route | None = None  # by which a punch of the peer came in
 
 
-class Paths:
-    """Finds and keeps the paths of one node."""
+class Punching:
+    """Finds the paths of one node."""
 
-    def __init__(
-        self, ctx: Context, config: TraversalConfig, relay: TurnClient
-    ) -> None:
-        self.ctx, self.config, self.name = ctx, config, ctx.me.address
-        self.relay = relay
-        self.known = Recent[Address, Path](config.max_paths)
-        self.names = Recent[Route, Address](config.max_paths)
+    def __init__(self, paths: Paths) -> None:
+        self.ctx, self.config, self.paths = paths.ctx, paths.config, paths
+        self.searches: dict[Address, Search] = {}
 
-    def to(self, peer: Address) -> Path:
-        if peer not in self.known:
-            self.known.put(peer, Path(peer))
-        return self.known[peer]
+    def find(self, peer: Address) -> Search:
+        """Look for a path, or confirm the one there is."""
+        if peer not in self.searches:
+            search = Search("find", began_s=self.ctx.now())
+            self.searches[peer] = self.paths.to(peer).search = search
+            search.then(lambda _: self._forget(peer))
+            self._try(peer, search)
+        return self.searches[peer]
 
-    def silence(self, path: Path) -> float:
-        """Return for how many keep-alive periods nothing came along a path."""
-        return (self.ctx.now() - path.heard_s) / self.config.keep_alive_s
+    def on_introduction(self, place: Address, message: Introduction) -> None:
+        """Punch; the caller and the called do the same, at about the same time."""
+        self.paths.to(message.peer).outside = message.outside
+        self.paths.punch(Route(message.outside))
+        if message.relayed is not None:
+            self.paths.punch(Route(message.relayed))
+        if search := self.searches.get(message.peer):
+            search.introductions, search.silent = search.introductions + 1, 0
+            if message.changes_ports or search.introductions >= self.config.punches:
+                self._offer_relay(place, message, search)
 
-    def find(self, peer: Address) -> Operation[bool]:
-        """Look for a path, or confirm the one there is; ends with whether it works."""
-        path = self.to(peer)
-        if path.search is None or path.search.done:
-            path.search, path.punches = Operation("find", began_s=self.ctx.now()), 0
-            self._try(peer, path, path.search, 0)
-        return path.search
+    def on_punch(self, route: Route, punch: Punch) -> None:
+        self.paths.on_punch(route, punch)
+        if search := self.searches.get(punch.name):
+            search.candidate = route
 
-    def _try(
-        self, peer: Address, path: Path, search: Operation[bool], tries: int
-    ) -> None:
+    def _try(self, peer: Address, search: Search) -> None:
         if search.done:
             return
         # At first the route is the peer's name: right if it is public, or in our home.
-        self.put(path.route, Punch(self.name, path.is_relayed))
-        if tries and path.route.address != peer:
-            self.ctx.send(peer, Punch(self.name))
-        unanswered = max(0, tries - path.punches)
-        if is_private(peer[0]) and (tries or self.silence(path) > 2):
-            self._ask_for(peer, path, unanswered)
+        path = self.paths.to(peer)
+        self.paths.punch(path.route)
+        if search.tries and path.route.address != peer:
+            self.paths.punch(Route(peer))
+        if search.candidate:
+            self.paths.punch(search.candidate)
+        if search.offer:
+            self.ctx.send(*search.offer)
+        unanswered = max(0, search.tries - search.introductions)
+        if is_private(peer[0]) and (search.tries or self.paths.silence(path) > 2):
+            self._ask_for(peer, unanswered)
         # Silence may mean overload, which haste would make worse.
-        wait_s = self.config.resend_s * BACKOFF**unanswered
+        wait_s = self.config.resend_s * BACKOFF**search.silent
+        search.tries, search.silent = search.tries + 1, search.silent + 1
         left_s = search.began_s + self.config.timeout_s - self.ctx.now()
         if wait_s < left_s:
-            self.ctx.after(wait_s, partial(self._try, peer, path, search, tries + 1))
+            self.ctx.after(wait_s, partial(self._try, peer, search))
         else:
             self.ctx.after(left_s, partial(search.finish, False))
 
-    def _ask_for(self, peer: Address, path: Path, unanswered: int) -> None:
-        relayed = self.relay.address if self._needs_relay(path) else None
+    def _ask_for(self, peer: Address, unanswered: int) -> None:
         places = meeting_places(peer, self.config)
         for i in sorted({unanswered % COPIES % len(places), unanswered % len(places)}):
-            self.ctx.send(places[i], Introduce(self.name, peer, relayed))
+            self.ctx.send(places[i], Introduce(self.ctx.me.address, peer))
 
-    def on_introduction(self, message: Introduction) -> None:
-        """Punch; the caller and the called do the same, at about the same time."""
-        self.ctx.send(message.outside, Punch(self.name))
-        if message.relayed is not None:
-            self.ctx.send(message.relayed, Punch(self.name, is_relayed=True))
-        path = self.to(message.peer)
-        if path.search is not None and not path.search.done:
-            path.punches += 1
-            if message.relays and self._needs_relay(path):
-                self.relay.expect(message.outside, message.relays)
+    def _offer_relay(self, place: Address, met: Introduction, search: Search) -> None:
+        def offer(relayed: Address) -> None:
+            if not search.done:
+                search.offer = place, Introduce(self.ctx.me.address, met.peer, relayed)
+                self.ctx.send(*search.offer)
 
-    def on_punch(self, route: Route, punch: Punch) -> None:
-        """Take the way that a punch came by, unless a direct one works."""
-        self.names.put(route, punch.name)
-        is_relayed = route.by_our_relay or punch.is_relayed
-        if not punch.is_answer:
-            self.put(route, Punch(self.name, is_relayed, is_answer=True))
-        path = self.to(punch.name)
-        if not is_relayed or path.is_relayed or self.silence(path) > 1:
-            if route != path.route:
-                self.ctx.emit(PathFound(punch.name, route.address, is_relayed))
-            path.route, path.is_relayed = route, is_relayed
-            path.heard_s = self.ctx.now()
-        if path.search is not None:
-            path.search.finish(True)
+        if self.config.relays and met.relays:
+            # A dead relay costs half the time; who has just answered is surely alive.
+            is_late = self.ctx.now() - search.began_s > self.config.timeout_s / 2
+            relays = (place, *met.relays) if is_late else met.relays
+            self.paths.relay.expect(met.outside, relays, offer)
 
-    def sender(self, route: Route) -> Address | None:
-        """Return who is at the end of a route that has just brought something."""
-        name = self.names.get(route)
-        if name is not None and (path := self.to(name)).route == route:
-            path.heard_s = self.ctx.now()
-        return name
-
-    def put(self, route: Route, message: Any) -> None:
-        (self.relay if route.by_our_relay else self.ctx).send(route.address, message)
-
-    def _needs_relay(self, path: Path) -> bool:
-        in_vain = path.is_relayed or path.punches >= self.config.punches
-        return self.config.relays and in_vain
+    def _forget(self, peer: Address) -> None:
+        del self.searches[peer]
+        self.paths.to(peer).search = None

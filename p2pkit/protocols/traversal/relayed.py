@@ -28,6 +28,10 @@ from p2pkit.protocols.traversal.stun import COOKIE, Attribute, Stun, Values
 from p2pkit.protocols.traversal.turn import LIFETIME_S, UDP
 
 MAX_NONCE_BYTES = 763  # RFC 8489, section 14.10
+MAX_FAILED = 128
+
+PEER_REFUSED = 403, 443, 508
+"""Errors of CreatePermission that say nothing against the allocation."""
 
 IDLE_S = 120.0
 """How long an address is kept without use."""
@@ -44,28 +48,31 @@ class TurnClient:
         self.key = stun.long_term_key(config.user, config.realm, config.password)
         self.server: Address | None = None
         self.address: Address | None = None  # what it has lent us
-        self.permitted = Recent[str, float](config.max_peers)  # hosts, and since when
+        self.permitted = Recent[str, float](config.max_paths)  # hosts, and since when
         self._nonce, self._used_s = b"", 0.0
-        self._failed: Address | None = None
+        self._failed = Recent[Address, float](MAX_FAILED)  # relays, and when
+        self._expected = Recent[Address, Callable[[Address], None]](config.max_peers)
         self._timer: Timer | None = None
 
-    def expect(self, peer: Address, relays: Sequence[Address]) -> None:
-        """Take the next step towards an address that `peer` may send to."""
-        self._used_s = self.ctx.now()
+    def expect(
+        self, peer: Address, relays: Sequence[Address], then: Callable[[Address], None]
+    ) -> None:
+        """Get an address that `peer` may send to; if that works, `then` is told it."""
+        self._used_s, is_asked = self.ctx.now(), peer in self._expected
+        self._expected.put(peer, then)
         if self.server is None:
-            self.server = next(
-                (one for one in relays if one != self._failed), relays[0]
-            )
+            self.server = min(relays, key=lambda one: self._failed.get(one, -inf))
             udp = {Attribute.REQUESTED_TRANSPORT: UDP << 24}
             self._ask(stun.Allocate, udp, self._on_allocated)
-        elif self.address is not None:
-            self._permit(peer)
+        elif self.address is not None and not is_asked:
+            self._permit(peer)  # even if it is permitted: this finds a dead relay
 
     def send(self, peer: Address, message: Any) -> None:
         data = self.codec.encode(message)
         if self.server and self.address and len(data) <= MAX_DATA_BYTES:
             self._used_s = self.ctx.now()
-            self._permit(peer)
+            if self._used_s - self.permitted.get(peer[0], -inf) > PERMISSION_S / 2:
+                self._permit(peer)
             tid = COOKIE + self.ctx.rng.randbytes(12)
             values: Values = {Attribute.XOR_PEER_ADDRESS: peer, Attribute.DATA: data}
             self.ctx.send(
@@ -88,15 +95,19 @@ class TurnClient:
             self._timer.cancel()
         self.requests.stop()
         self.permitted.clear()
+        self._expected.clear()
         self.server, self.address, self._nonce = None, None, b""
 
     def _on_failure(self) -> None:
-        self._failed = self.server
+        if self.server is not None:
+            self._failed.put(self.server, self.ctx.now())
         self.release()
 
     def _on_allocated(self, answer: Stun) -> None:
         self.address = answer.address(Attribute.XOR_RELAYED_ADDRESS)
         self._refresh_later(answer)
+        for peer in self._expected:
+            self._permit(peer)
 
     def _refresh_later(self, _: Stun) -> None:
         # The relay would wait ten minutes, but our own router does not.
@@ -110,9 +121,17 @@ class TurnClient:
             self._ask(stun.Refresh, {}, self._refresh_later)
 
     def _permit(self, peer: Address) -> None:
-        if self.ctx.now() - self.permitted.get(peer[0], -inf) > PERMISSION_S / 2:
-            self.permitted.put(peer[0], self.ctx.now())
-            self._ask(stun.CreatePermission, {Attribute.XOR_PEER_ADDRESS: peer})
+        def answered(answer: Stun) -> None:
+            then = self._expected.pop(peer, None)
+            if answer.error:
+                self.permitted.pop(peer[0], None)
+                if not self.permitted:  # nobody loses a path if we try another relay
+                    self._on_failure()
+            elif then and self.address:
+                then(self.address)
+
+        self.permitted.put(peer[0], self.ctx.now())
+        self._ask(stun.CreatePermission, {Attribute.XOR_PEER_ADDRESS: peer}, answered)
 
     def _ask(
         self,
@@ -134,10 +153,11 @@ class TurnClient:
             return method.of(stun.REQUEST, tid, {**values, **proof}, self.key)
 
         def answered(answer: Stun) -> None:
+            harmless = PEER_REFUSED if method is stun.CreatePermission else ()
             if answer.error in (401, 438) and is_first:
                 self._nonce = (answer.get(Attribute.NONCE) or b"")[:MAX_NONCE_BYTES]
                 self._ask(method, values, then, is_first=False)
-            elif answer.error:
+            elif answer.error and answer.error not in harmless:
                 self._on_failure()
             else:
                 then(answer)

@@ -53,10 +53,14 @@ class Rendezvous:
 
     def on_introduce(self, sender: Address, call: Introduce) -> None:
         there = self._outside(call.peer)
-        if there is not None:
+        if there is None:
+            return
+        self.ctx.send(there, Introduction(call.name, sender, call.relayed))
+        if call.relayed is None:  # who offers a relay has had this answer
             relays = self._relays() if sender != call.name else ()
-            self.ctx.send(there, Introduction(call.name, sender, call.relayed))
-            self.ctx.send(sender, Introduction(call.peer, there, relays=relays))
+            changes_ports = (sender[1], there[1]) != (call.name[1], call.peer[1])
+            answer = Introduction(call.peer, there, None, relays, changes_ports)
+            self.ctx.send(sender, answer)
 
     def _outside(self, name: Address) -> Address | None:
         outside, at_s = self.seen.get(name, (None, 0.0))

@@ -1,0 +1,120 @@
+"""Paths: the route to each peer, and the handshake that proves it.
+
+What it shows: a punch that arrives proves one direction alone. So it carries a
+challenge, and a route counts when our own challenge has come back along it: three
+packets convince both ends. A punch is answered where it *came from*, which behind a
+symmetric router is not where the rendezvous node saw its sender. A direct route
+replaces a relayed one, so both ends of a relayed path go on punching.
+Source: the connectivity checks of ICE, RFC 8445, sections 2.2 and 7.
+Read next: ``turn.py``.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import partial
+from hashlib import blake2s
+from math import inf
+from typing import Any, NamedTuple
+
+from p2pkit.core import Address, Context, Operation, Recent, RemoteProtocolError, Timer
+from p2pkit.protocols.traversal.messages import PathFound, Punch, TraversalConfig
+from p2pkit.protocols.traversal.relayed import TurnClient
+
+
+class Route(NamedTuple):
+    """Where packets to a peer go, and whether by way of our own relay."""
+
+    address: Address
+    by_our_relay: bool = False
+
+
+@dataclass(slots=True)
+class Path:
+    """What we know of the way to one peer."""
+
+    route: Route
+    is_relayed: bool = False  # by our relay, or by the peer's
+    heard_s: float = -inf
+    sent_s: float = inf  # of the first message since then
+    outside: Address | None = None  # where a rendezvous node saw the peer
+    search: Operation[bool] | None = None
+    timer: Timer | None = None  # of the next punch past the relay
+
+
+class Paths:
+    """The paths of one node."""
+
+    def __init__(
+        self, ctx: Context, config: TraversalConfig, relay: TurnClient
+    ) -> None:
+        self.ctx, self.config, self.name = ctx, config, ctx.me.address
+        self.relay, self.secret = relay, ctx.rng.randbytes(16)
+        self.known = Recent[Address, Path](config.max_paths)
+        self.names = Recent[Route, Address](config.max_paths)
+
+    def to(self, peer: Address) -> Path:
+        if peer not in self.known:
+            self.known.put(peer, Path(Route(peer)))
+        return self.known[peer]
+
+    def silence(self, path: Path) -> float:
+        """Return for how many keep-alive periods nothing came along a path."""
+        return (self.ctx.now() - path.heard_s) / self.config.keep_alive_s
+
+    def sender(self, route: Route) -> Address | None:
+        """Return who is at the end of a route that has just brought something."""
+        name = self.names.get(route)
+        if name is not None and (path := self.to(name)).route == route:
+            path.heard_s, path.sent_s = self.ctx.now(), inf
+        return name
+
+    def put(self, route: Route, message: Any) -> None:
+        (self.relay if route.by_our_relay else self.ctx).send(route.address, message)
+
+    def punch(self, route: Route) -> None:
+        self.put(route, Punch(self.name, route.by_our_relay, self._challenge(route)))
+
+    def on_punch(self, route: Route, punch: Punch) -> None:
+        """Answer the peer's challenge; believe its name once it has answered ours."""
+        ours = self._challenge(route)
+        if punch.echo not in (b"", ours):
+            raise RemoteProtocolError("answer nobody waits for")
+        if punch.challenge:
+            asked = b"" if punch.echo else ours
+            self.put(
+                route, Punch(self.name, route.by_our_relay, asked, punch.challenge)
+            )
+        if punch.echo:
+            self.names.put(route, punch.name)
+            self._take(punch.name, route, route.by_our_relay or punch.is_relayed)
+
+    def _take(self, peer: Address, route: Route, is_relayed: bool) -> None:
+        """Use a proven route, unless it is relayed and a direct one works."""
+        path = self.to(peer)
+        in_doubt = path.search is not None or self.silence(path) > 1
+        if is_relayed and not path.is_relayed and not in_doubt:
+            return
+        if is_new := route != path.route:
+            self.ctx.emit(PathFound(peer, route.address, is_relayed))
+        path.route, path.is_relayed = route, is_relayed
+        path.heard_s, path.sent_s = self.ctx.now(), inf
+        if is_new or path.timer is None:
+            self._bypass_relay(path, self.config.punches if is_new else 1)
+        if path.search is not None:
+            path.search.finish(True)
+
+    def _bypass_relay(self, path: Path, punches: int) -> None:
+        """Punch a few times, then once a keep-alive period while the path is used."""
+        if path.timer is not None:
+            path.timer.cancel()
+            path.timer = None
+        if path.is_relayed and path.outside and self.silence(path) <= 1:
+            self.punch(Route(path.outside))
+            wait_s = self.config.resend_s if punches > 1 else self.config.keep_alive_s
+            again = partial(self._bypass_relay, path, punches - 1)
+            path.timer = self.ctx.after(wait_s, again)
+
+    def _challenge(self, route: Route) -> bytes:
+        """Like a SYN cookie it needs no table, and is worthless on any other route."""
+        return blake2s(repr(route).encode(), key=self.secret, digest_size=8).digest()
