@@ -7,11 +7,13 @@ from msgspec.structs import replace
 
 from p2pkit.classroom.delivery import near_bound, show
 from p2pkit.classroom.delivery.crowd import Crowd
+from p2pkit.core import LocalProtocolError
 from p2pkit.core.libraries import public_key
 from p2pkit.faults import Constant, Link, Partition
+from p2pkit.harness.zoo import WHOLE
 from p2pkit.protocols import Stream, StreamConfig
 from p2pkit.protocols.streaming import Buffered, ChunkRefused, Skipped
-from p2pkit.protocols.streaming.messages import Announce, Chunk
+from p2pkit.protocols.streaming.messages import Announce, Chunk, Pull
 from tests.sizes import large, thorough
 
 ways = pytest.mark.parametrize("way", ["mesh", "trees"])
@@ -133,6 +135,51 @@ def test_a_viewer_far_from_its_only_neighbor_keeps_up(way):
     crowd.sim.faults.link = Link(latency=Constant(0.15))
 
     assert send(crowd, source, 10) == played
+
+
+@pytest.mark.parametrize(
+    ("trial", "seed"), [("stream", 31), ("stream", 89), ("stream-trees", 451)]
+)
+def test_hold_ups_in_a_row_do_not_cost_the_show(trial, seed):
+    assert WHOLE[trial].play(seed).holds
+
+
+@ways
+def test_a_late_chunk_is_asked_of_whoever_has_it(way):
+    crowd, source, played = audience(way=way)
+    first = send(crowd, source, 1)
+    relay = crowd.nodes[-1].protocol.spreading
+    relay.way.wishes = lambda _: []  # it asks nobody in the usual way
+    relay.way.shown = lambda _, ours: ours  # and has no parent
+
+    second = send(crowd, source, 1, b"late")
+    crowd.advance(2)
+
+    assert played == first + second
+
+
+def test_a_neighbor_that_was_held_up_is_served_at_its_first_word():
+    crowd, source, _ = audience(2, way="trees")
+    relay, viewer = source.spreading, crowd.nodes[1]
+    viewer.protocol.spreading.send = lambda *_: None
+    send(crowd, source, 1)
+    assert not relay.peers
+
+    relay.receive(viewer.me.address, Pull(0, 0))
+
+    assert relay.uplink.sent_bytes > 0
+
+
+def test_going_live_again_or_with_a_bad_secret_leaves_the_show_alone():
+    crowd, source, played = audience(2)
+    source.go_live(bytes(32))
+    first = send(crowd, source, 1)
+
+    with pytest.raises(LocalProtocolError, match="32 bytes"):
+        source.go_live(b"short")
+    source.go_live(bytes(32))
+
+    assert first + send(crowd, source, 1, b"more") == played
 
 
 def test_a_segment_that_never_comes_is_skipped():

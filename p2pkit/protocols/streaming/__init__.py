@@ -2,8 +2,8 @@
 
 Read ``buffer`` (signed segments and their chunks), ``playback`` (deadlines and stalls),
 then the two ways to compare: ``mesh`` pulls, ``trees`` push. ``source`` starts either,
-``node`` puts it on a HyParView overlay, ``hls`` has the playlists, ``messages`` the
-wire.
+``endgame`` saves what is late, ``node`` puts it on a HyParView overlay, ``hls`` has the
+playlists, ``messages`` the wire.
 """
 
 from p2pkit.protocols.streaming.messages import StreamConfig

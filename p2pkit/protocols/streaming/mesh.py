@@ -56,7 +56,7 @@ class Mesh:
             owed = [one for one, _ in self.asked.values()].count(peer)
             for pull in wishes[: max(0, DEPTH + peer.credit - owed)]:
                 self.asked[pull] = peer, self.ctx.now()
-                self.relay.send(peer.address, pull)
+                self.relay.pull(peer, pull)
 
     def on_chunk(self, peer: Peer, segment: Segment, index: int) -> None:
         """Ask for more at a time of one who delivers: it may be far away."""
@@ -80,7 +80,9 @@ class Mesh:
             # One that is slow but alive goes on sending maps, and gets more time.
             is_mute = self.relay.silent_s(peer.address) > self.answer_s
             wait_s = self.answer_s if is_mute else config.patience_s
-            if peer.address not in self.peers or self.ctx.now() > at_s + wait_s:
+            if pull.number < self.relay.playback.needed:
+                del self.asked[pull]  # we have skipped it, so nobody will send it
+            elif peer.address not in self.peers or self.ctx.now() > at_s + wait_s:
                 del self.asked[pull]
                 peer.rest(config.patience_s)
         for peer in self.ctx.rng.sample(list(self.peers.values()), len(self.peers)):

@@ -35,6 +35,7 @@ from p2pkit.protocols.streaming.buffer import (
     is_authentic,
     signed,
 )
+from p2pkit.protocols.streaming.endgame import ask_around
 from p2pkit.protocols.streaming.mesh import Mesh
 from p2pkit.protocols.streaming.messages import StreamConfig
 from p2pkit.protocols.streaming.playback import Playback
@@ -80,6 +81,7 @@ class Peer:
         self.fed_s = self.gave_s = -inf  # when it last got a chunk, and sent us one
         self.credit = 0  # how many chunks more than at first it may owe us
         self.pushed = Recent[int, int](m.WINDOW)  # masks, by segment
+        self.pulled = Recent[m.Pull, None](m.WINDOW * m.CHUNKS)  # and not refused
 
     @property
     def branches(self) -> m.Branches:
@@ -159,6 +161,7 @@ class Relay:
         self.way: Mesh | Trees = Mesh(self)
         self.liars, self._past_shows = Recent[Address, None](64), deque[bytes](maxlen=8)
         self._heard_s: dict[Address, float] = {}  # of all neighbors
+        self._silent: dict[Address, m.BufferMap] = {}  # what they showed last
         self._told: dict[Address, tuple[object, float]] = {}  # what, and when
         self._timer: Timer | None = None
 
@@ -194,6 +197,10 @@ class Relay:
         return segment.signature
 
     def go_live(self, secret: bytes) -> None:
+        if len(secret) != 32:
+            raise LocalProtocolError("a source's secret is 32 bytes: draw so many")
+        if secret == self.secret:
+            return  # numbered anew, its segments would look like lies
         self.secret, is_mesh = secret, self.config.way == "mesh"
         way = MeshSource(self) if is_mesh else TreeSource(self, self.config.stripes)
         self._begin(public_key(secret), 0, way)
@@ -216,6 +223,10 @@ class Relay:
             self.uplink.charge(len(m.CODEC.encode(message)))
         self.node.links.send(peer, message)
 
+    def pull(self, peer: Peer, pull: m.Pull) -> None:
+        peer.pulled.put(pull, None)
+        self.send(peer.address, pull)
+
     def silent_s(self, peer: Address) -> float:
         return self.ctx.now() - self._heard_s.get(peer, -inf)
 
@@ -223,6 +234,8 @@ class Relay:
         if sender in self.liars:
             raise RemoteProtocolError("has lied before")
         self._heard_s[sender] = self.ctx.now()
+        if sender in self._silent:  # it was only held up
+            self._meet(sender, self._silent.pop(sender))
         match message, self.peers.get(sender):
             case m.BufferMap(), peer:
                 peer = peer or self._meet(sender, message)
@@ -230,14 +243,14 @@ class Relay:
                 self.way.on_map(peer)
             case m.Announce(), _:
                 self._on_announce(sender, message)
-            case m.Chunk(), peer:
-                self._on_chunk(peer or self._meet(sender, self._map()), message)
+            case m.Chunk(), Peer() as giver:
+                self._on_chunk(giver, message)
             case m.Pull(), Peer() as asker:
                 self._on_pull(asker, message)
             case m.Pull(number, index), None:
                 self.send(sender, m.Busy(number, index))
-            case m.Busy(number, index), Peer() as busy if isinstance(self.way, Mesh):
-                self.way.on_busy(busy, m.Pull(number, index))
+            case m.Busy(number, index), Peer() as busy:
+                self._on_busy(busy, m.Pull(number, index))
 
     def on_up(self, peer: Address) -> None:
         self._heard_s[peer] = self.ctx.now()
@@ -246,7 +259,7 @@ class Relay:
             self._timer = self.ctx.after(delay_s, self._on_round)
 
     def on_down(self, peer: Address) -> None:
-        for table in (self.peers, self._heard_s, self._told):
+        for table in (self.peers, self._silent, self._heard_s, self._told):
             table.pop(peer, None)
 
     def stop(self) -> None:
@@ -294,6 +307,7 @@ class Relay:
         self.playback.needed, self.playback.empty_s = number, None
         for peer in self.peers.values():
             peer.pushed.clear()
+            peer.pulled.clear()
 
     def _add(self, news: m.Announce, sender: Address | None) -> Segment:
         segment = Segment(news, self.ctx.now())
@@ -310,6 +324,11 @@ class Relay:
             self.uplink.send(peer, segment.chunk(pull.index))
         else:
             self.send(peer.address, m.Busy(pull.number, pull.index))
+
+    def _on_busy(self, peer: Peer, pull: m.Pull) -> None:
+        peer.pulled.pop(pull, None)
+        if isinstance(self.way, Mesh):
+            self.way.on_busy(peer, pull)
 
     def _on_chunk(self, peer: Peer, chunk: m.Chunk) -> None:
         segment = self.buffer.get(chunk.number)
@@ -334,6 +353,7 @@ class Relay:
         self._timer = self.ctx.after(self.config.round_s, self._on_round)
         self._drop_silent()
         self.playback.advance()
+        ask_around(self)
         self.way.on_round()
         self._send_maps()
 
@@ -342,8 +362,8 @@ class Relay:
             silent_s = self.silent_s(peer)
             if silent_s > HUNG * self.config.patience_s:
                 self.node.repair.on_failure(peer)
-            elif silent_s > self.config.patience_s:
-                self.peers.pop(peer, None)
+            elif silent_s > self.config.patience_s and peer in self.peers:
+                self._silent[peer] = self.peers.pop(peer).map
 
     def _map(self) -> m.BufferMap:
         first = self.buffer.window.start

@@ -67,9 +67,16 @@ class Playback:
             if segment.number == self.needed and segment.mask == WHOLE:
                 self._play(segment)
 
+    def is_late(self, segment: Segment) -> bool:
+        """Tell whether one more wait for a slow neighbor would miss the deadline."""
+        return self._left_s(segment) < self.config.patience_s
+
     def _is_overdue(self, segment: Segment) -> bool:
+        return self._left_s(segment) < 0
+
+    def _left_s(self, segment: Segment) -> float:
         allowed_s = segment.header.duration_s + self.config.deadline_s
-        return self.ctx.now() > segment.heard_s + allowed_s
+        return segment.heard_s + allowed_s - self.ctx.now()
 
     def _skip_to(self, number: int) -> None:
         if number > self.needed:

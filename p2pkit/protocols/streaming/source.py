@@ -4,7 +4,7 @@ What it shows: a source that showed all it has would be asked by all its neighbo
 it shows each of them another part, and they have to get the rest from each other. Their
 buffer maps tell it when a part is stuck with somebody who passes nothing on.
 Source: BEP 16, super-seeding, which does the same for a file.
-Read next: ``node.py``.
+Read next: ``endgame.py``.
 """
 
 from __future__ import annotations
@@ -42,8 +42,7 @@ class MeshSource(Mesh):
                 offered |= self.offers[number].get(one.address, 0)
             settled = [one for one in peers if now_s > one.met_s + patience_s]
             # Near the deadline all are served: some may have no neighbor but us.
-            left_s = segment.heard_s + relay.config.deadline_s - now_s
-            is_late = left_s + segment.header.duration_s < patience_s
+            is_late = relay.playback.is_late(segment)
             for index in range(CHUNKS):
                 age_s = now_s - self.offered_s.get((number, index), 0.0)
                 wait_s = patience_s if taken >> index & 1 else self.answer_s
