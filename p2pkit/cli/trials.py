@@ -5,10 +5,12 @@ from __future__ import annotations
 import runpy
 import sys
 from pathlib import Path
+from traceback import format_exception
+from typing import Any
 
-from p2pkit.cli.guard import FAILED, fail, say
+from p2pkit.cli.guard import FAILED, fail, say, warn
 from p2pkit.cli.node import proper_name
-from p2pkit.core import parse_address
+from p2pkit.core import P2PError, parse_address
 from p2pkit.harness import Trial, evidence
 from p2pkit.harness.conformance import conform
 
@@ -28,6 +30,11 @@ def run_trials(file: Path, seeds: int, only: str | None) -> None:
             say(f"{played!r}\n\nOpen {page}. To have this run again: {again}")
         if result.is_cut_short:
             raise KeyboardInterrupt
+        if len(result.unknown) == len(result.tried):
+            failed = True
+            warn(
+                f"{name} has tested nothing: let clients call what its claims are about"
+            )
     _end(failed)
 
 
@@ -62,13 +69,27 @@ def _end(failed: bool) -> None:
         raise SystemExit(FAILED)
 
 
+def _names_in(file: Path) -> dict[str, Any]:
+    """Run a file; of an error in it show the author's lines, without ours above."""
+    try:
+        return runpy.run_path(str(file))
+    except P2PError:
+        raise
+    except Exception as error:  # noqa: BLE001 - the file may raise anything
+        own = error.__traceback__
+        while own and own.tb_frame.f_code.co_filename != str(file):
+            own = own.tb_next
+        sys.stderr.writelines(format_exception(type(error), error, own))
+        raise SystemExit(FAILED) from None
+
+
 def _trials_of(file: Path, only: str | None) -> dict[str, Trial]:
     if not file.is_file():
         fail(f"there is no file {file}: name one that defines a p2pkit.harness.Trial")
     sys.path[:0] = [str(file.parent), str(Path.cwd())]  # as Python and pytest do
     found = {
         name: value
-        for name, value in runpy.run_path(str(file)).items()
+        for name, value in _names_in(file).items()
         if isinstance(value, Trial) and only in (None, name)
     }
     if not found:

@@ -67,3 +67,27 @@ def test_what_is_not_there_is_told(tmp_path, capsys, name, said):
         run_trials(file, 3, name)
 
     assert said in capsys.readouterr().err
+
+
+def test_a_trial_that_examines_nothing_does_not_pass(tmp_path, capsys):
+    file = written(tmp_path, "pass")
+    claim = "trial.claims = [lambda run: Verdict('nothing', 0, 0)]"
+    text = f"{file.read_text()}\nfrom p2pkit.observe.verdict import Verdict\n{claim}"
+    file.write_text(text)
+
+    with pytest.raises(SystemExit):
+        run_trials(file, 2, "trial")
+
+    assert "tested nothing" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("text", ["trial = (", "trial = Trail()"])
+def test_an_error_in_the_file_is_shown_without_lines_of_the_kit(text, tmp_path, capsys):
+    file = tmp_path / "typo.py"
+    file.write_text(text)
+
+    with pytest.raises(SystemExit):
+        run_trials(file, 2, None)
+
+    said = capsys.readouterr().err
+    assert said.count("File ") == said.count('typo.py", line 1') == 1
