@@ -11,20 +11,25 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Generator, Mapping
 from contextlib import suppress
+from itertools import permutations
+from statistics import median
 from typing import Any
 
 from p2pkit import protocols as kit
 from p2pkit.cluster.nemesis import Chaos, Step
-from p2pkit.core import Delivered, Record, RequestTimeout
+from p2pkit.core import Delivered, Operation, Record, RequestTimeout, brief
 from p2pkit.core.libraries import public_key
-from p2pkit.faults.link import LONGEST_S, Link, Uniform
+from p2pkit.faults.link import LONGEST_S, Constant, Link, Uniform
 from p2pkit.harness import stores
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.ring import ring, symmetry
 from p2pkit.observe.verdict import Verdict
 from p2pkit.protocols.anti_entropy import LastWriter
 from p2pkit.protocols.bitcoin import COIN
+from p2pkit.protocols.bittorrent.getting import PieceRefused
+from p2pkit.protocols.bittorrent.pieces import BLOCK_BYTES, MemoryStore, describe_bytes
 from p2pkit.protocols.streaming import Buffered
+from p2pkit.protocols.swim.serf import UserEvent
 
 
 def without(protocol: str, safeguard: str) -> Trial:
@@ -47,20 +52,44 @@ def without(protocol: str, safeguard: str) -> Trial:
     return whole.of(type(name, (whole.protocol,), body))
 
 
-TakeOut = Callable[[Any], object] | Mapping[str, Any]
+Change = Callable[[Any], object]
+TakeOut = Change | Mapping[str, Any]
 """Takes a safeguard out of a node that was just made; or settings that lack it."""
 
 
-def _off(path: str, instead: Callable[..., Any] = lambda *_: None) -> TakeOut:
+def _off(path: str, instead: Callable[..., Any] = lambda *_: None) -> Change:
     """Return what puts something else, or nothing, in the place of a method."""
 
     def take_out(node: Any) -> None:
         *parts, name = path.split(".")
         for part in parts:
             node = node[int(part)] if part.isdigit() else getattr(node, part)
+        getattr(node, name)  # a method that was renamed must not go unnoticed
         setattr(node, name, instead)
 
     return take_out
+
+
+def _in_exchange(change: Change) -> Change:
+    """Return what changes a peer's exchange, which is made when it knows a torrent."""
+
+    def take_out(node: Any) -> None:
+        def take_part(*args: Any) -> Any:
+            complete = type(node).take_part(node, *args)
+            change(node.exchange)
+            return complete
+
+        node.take_part = take_part
+
+    return take_out
+
+
+def _trust_pieces(exchange: Any) -> None:
+    def verify(index: int) -> bool:
+        exchange.content.pieces |= 1 << index
+        return True
+
+    exchange.content.verify = verify
 
 
 # What must work again when all faults are mended.
@@ -256,6 +285,113 @@ def _one_ledger(run: Any) -> Verdict:
     return Verdict("all have one chain, and its money", right, len(books), detail)
 
 
+def _each(
+    claim: str, found: Mapping[str, Any], holds: Callable[[Any], bool]
+) -> Verdict:
+    """Judge what was found at each node, and name those where it is wrong."""
+    wrong = [
+        f"{name} has {brief(one)}." for name, one in found.items() if not holds(one)
+    ]
+    return Verdict(claim, len(found) - len(wrong), len(found), " ".join(wrong))
+
+
+_FILE = b"".join(bytes([block]) * BLOCK_BYTES for block in range(1, 9))
+_TORRENT = describe_bytes("file", _FILE, 2 * BLOCK_BYTES)
+_LIAR = 3
+
+
+class Sharer(kit.BitTorrent):
+    """A peer of the one torrent of its trial, so that steps need not spell it out."""
+
+    def seed(self, is_honest: bool) -> None:
+        """Offer the file, or zeros in its place."""
+        store = MemoryStore(_FILE if is_honest else len(_FILE))
+        self.take_part(_TORRENT, store, (1 << _TORRENT.count) - 1)
+
+    def get(self) -> Operation[bytes]:
+        """Fetch the file by its magnet link."""
+        return self.fetch(_TORRENT.magnet([]))
+
+
+def _downloads(run: Any) -> Verdict:
+    """Whether all get the true file, also those who are next to a liar."""
+    names = [run[i].name for i in range(len(run)) if i != _LIAR]
+    got = run.call_many([(one, "get", ()) for one in names], return_errors=True)
+    found = dict(zip(names, got, strict=True))
+    return _each("all get the true file", found, lambda one: one == _FILE)
+
+
+def _shuns(run: Any) -> Verdict:
+    """Whether nobody throws away more pieces than the file has."""
+    false = Counter(x.node for x in run.trace if isinstance(x.event, PieceRefused))
+    found = {one.name: false[one.name] for one in run.alive}
+    return _each("few false pieces come", found, lambda one: one <= _TORRENT.count)
+
+
+def _finds(run: Any) -> Verdict:
+    """Whether all find the copy of a node that is there, and none of one that hangs."""
+    gone, owner, *others = reversed(run.alive)
+    for one in (gone, owner):
+        one.share("last song", b"la")
+    run.advance(1)
+    run.pause(gone.name)
+    run.advance(12)
+    found = {x.name: [hit.address for hit in x.search("last", want=9)] for x in others}
+    return _each("what is there is found", found, lambda one: one == [owner.address])
+
+
+def _averages(run: Any) -> Verdict:
+    mean = sum(one.inspect()["own"] for one in run.alive) / len(run.alive)
+    found = {one.name: one.estimate() - mean for one in run.alive}
+    return _each("no estimate is off the mean", found, lambda one: abs(one) < 1e-3)
+
+
+def _samples(run: Any) -> Verdict:
+    """Whether each view, watched for a while, shows all the living and nobody else."""
+    seen = {one.name: {one.address} for one in run.alive}
+    for _ in range(20):
+        run.advance(run.config.period_s)
+        for one in run.alive:
+            seen[one.name].update(peer for peer, _ in one.inspect()["view"])
+    alive = {one.address for one in run.alive}
+    return _each("views sample the living", seen, lambda one: one == alive)
+
+
+def _spreads(run: Any) -> Verdict:
+    """Whether a rumor reaches everybody, and then is told no more."""
+    rumor = run[0].publish(b"last")
+    run.advance(60 * run.config.round_s)
+    found = {x.name: (x.knows(rumor), x.inspect()["hot"]) for x in run.alive}
+    return _each("all hear a rumor, and it ends", found, lambda x: x[0] and not x[1])
+
+
+def _catches_up(run: Any) -> Verdict:
+    """Whether each member has had each event once, also those told during a cut."""
+    run[0].publish("last")
+    run.advance(10 * run.config.push_pull_s)
+    told = sorted(one.args[0] for one in run.history if one.verb == "publish")
+    heard = {one.name: list[str]() for one in run.alive}
+    for one in run.trace:
+        if isinstance(one.event, UserEvent):
+            heard[one.node].append(one.event.name)
+    return _each("all get each event, once", heard, lambda one: sorted(one) == told)
+
+
+def _predicts(run: Any) -> Verdict:
+    """Whether the median error is below a quarter; single ones swing far wider."""
+    errors: list[float] = []
+    for _ in range(20):
+        run.advance(10 * run.config.round_s)
+        pairs = permutations(run.alive, 2)
+        errors += [abs(a.distance(b.address) / _RTT_S - 1) for a, b in pairs]
+    error = median(errors)
+    detail = f"The median error is {error:.0%}."
+    return Verdict("coordinates tell round trips", int(error < 0.25), 1, detail)
+
+
+_RTT_S = 0.04
+
+
 def _mines_and_pays(rng: Any) -> Generator[Any, Any, None]:
     own = yield "wallet_address"
     while True:
@@ -271,6 +407,9 @@ def _write_timeless(old: Any, value: bytes | None, writer: bytes, _: float) -> A
     return LastWriter().write(old, value, writer, 0.0)
 
 
+_STEADY = Link(latency=Uniform(0.005, 0.05))
+"""For protocols that promise something only if answers come within their time-outs."""
+
 WHOLE = {
     "anti-entropy": Trial(
         kit.AntiEntropy,
@@ -279,6 +418,18 @@ WHOLE = {
         nodes=4,
         chaos=Chaos(kill=2, cut=1, loss=1),
         round_s=0.1,
+    ),
+    "averaging": Trial(
+        kit.PairwiseAveraging,
+        {"hold": lambda rng: rng.random()},
+        [_averages],
+        nodes=4,
+        rate_hz=3.0,
+        lasts_s=6.0,
+        chaos=Chaos(cut=1, loss=2),  # a crash in mid-exchange does change the sum
+        link=_STEADY,
+        round_s=0.2,
+        resends=100,
     ),
     "boinc": Trial(
         kit.Boinc,
@@ -303,6 +454,34 @@ WHOLE = {
         topology="ring",
         maturity=1,
     ),
+    "bittorrent": Trial(
+        Sharer,
+        {"get": None},
+        [_downloads, _shuns],
+        nodes=6,
+        rate_hz=3.0,
+        lasts_s=10.0,
+        chaos=Chaos(cut=2, pause=2, lasts_s=9.0),
+        plan=[
+            Step(0.0, "call", (0, "seed", True)),
+            Step(0.0, "call", (_LIAR, "seed", False)),
+            Step(4.0, "kill", (1,), 1.0),
+        ],
+        topology="ring",
+        max_upload=4.0 * BLOCK_BYTES,
+        round_s=1.0,
+    ),
+    "central-index": Trial(
+        kit.CentralIndex,
+        {"search": lambda _: "song"},
+        [_finds],
+        nodes=6,
+        rate_hz=1.0,
+        lasts_s=10.0,
+        chaos=Chaos(kill=3, cut=1, lasts_s=9.0),
+        link=_STEADY,
+        keep_alive_s=3.0,
+    ),
     "chord": Trial(
         kit.Chord,
         {"put": _some},
@@ -317,6 +496,17 @@ WHOLE = {
         seek_s=1.0,
     ),
     "crdt": stores.CRDTS,
+    "cyclon": Trial(
+        kit.Cyclon,
+        {"sample": None},
+        [_samples],
+        nodes=6,
+        rate_hz=0.5,
+        lasts_s=20.0,
+        chaos=Chaos(kill=3, loss=1, lasts_s=9.0),  # halves of a long cut stay apart
+        plan=[Step(1.0, "kill", (5,))],
+        period_s=1.0,
+    ),
     "dynamo": stores.SIBLINGS,
     "dynamo-register": stores.register_trial("linearizable", read_repair="blocking"),
     "floodsub": Trial(
@@ -328,6 +518,19 @@ WHOLE = {
         lasts_s=10.0,
         chaos=Chaos(kill=3, cut=1, at_once=2, lasts_s=9.0),
         redial_s=1.0,
+    ),
+    "gnutella": Trial(
+        kit.Gnutella,
+        {"share": lambda rng: _some(rng).hex()},
+        [_finds],
+        nodes=6,
+        rate_hz=1.0,
+        lasts_s=10.0,
+        chaos=Chaos(kill=3, cut=1, lasts_s=9.0),
+        link=_STEADY,
+        topology="ring",
+        upkeep_s=2.0,
+        silence_s=6.0,
     ),
     "hyparview": Trial(
         kit.HyParView,
@@ -362,6 +565,17 @@ WHOLE = {
         replicate_s=2.0,
         look_around_s=2.0,
     ),
+    "push-sum": Trial(
+        kit.PushSum,
+        {"hold": lambda rng: rng.random()},
+        [_averages],
+        nodes=4,
+        rate_hz=3.0,
+        lasts_s=10.0,
+        chaos=Chaos(latency=2, reordering=2),  # a share that is lost is lost for good
+        link=_STEADY,
+        round_s=0.2,
+    ),
     "routers": Trial(
         kit.Kademlia,
         {"put": _some},
@@ -373,6 +587,28 @@ WHOLE = {
         link=Link(latency=Uniform(0.005, 0.1)),
         routers={"symmetric": 0.25, "port-restricted": 0.25},
         look_around_s=3600.0,
+    ),
+    "rumor": Trial(
+        kit.Rumor,
+        {"publish": _some},
+        [_spreads],
+        nodes=6,
+        rate_hz=1.0,
+        chaos=Chaos(kill=2, cut=1, loss=1),
+        round_s=0.2,
+        mode="push-pull",
+        k=5,
+    ),
+    "serf": Trial(
+        kit.Serf,
+        {"publish": lambda rng: _some(rng).hex()},
+        [_catches_up],
+        nodes=4,
+        rate_hz=0.5,
+        lasts_s=10.0,
+        chaos=Chaos(cut=2, loss=1, duplication=1, lasts_s=9.0),
+        dead_probe_s=2.0,
+        push_pull_s=2.0,
     ),
     "storage": Trial(
         kit.Storage,
@@ -423,7 +659,24 @@ WHOLE = {
         push_pull_s=2.0,
         gossip_to_dead_s=1.0,
     ),
+    "vivaldi": Trial(
+        kit.Vivaldi,
+        {"nearest": None},
+        [_predicts],
+        nodes=4,
+        rate_hz=0.1,
+        lasts_s=30.0,
+        chaos=Chaos(wipe=2, latency=2, cut=1, lasts_s=9.0),
+        link=Link(latency=Constant(_RTT_S / 2)),
+        adjustment_window=0,  # where all are equally far, that alone would do
+    ),
 }
+WHOLE["direct"] = WHOLE["floodsub"].of(kit.Direct, topology="complete")
+WHOLE["direct"].link = _STEADY  # nobody makes up for a subscription that comes late
+WHOLE["direct"].chaos = Chaos(kill=3, at_once=2, lasts_s=9.0)  # or is lost in a cut
+WHOLE["gossipsub"] = WHOLE["floodsub"].of(kit.Gossipsub, d=1, d_low=1, d_high=2)
+WHOLE["supernodes"] = WHOLE["gnutella"].of(kit.Supernodes, topology=None, degree=3)
+WHOLE["supernodes"].chaos = Chaos(kill=3, lasts_s=9.0)  # halves of a cut may stay apart
 WHOLE["stream-trees"] = WHOLE["stream"].of(kit.Stream, way="trees")
 WHOLE["plumtree"] = WHOLE["hyparview"].of(kit.Plumtree)
 WHOLE["plumtree"].claims = (_broadcasts,)  # its views are HyParView's
@@ -438,6 +691,10 @@ BUGS: dict[str, dict[str, TakeOut]] = {
         "writes with the time": _off("store.merge.write", _write_timeless),
         "calls others": _off("on_round"),
     },
+    "averaging": {
+        "offers again": {"resends": 0},
+        "settles an offer once": _off("_answered.put"),
+    },
     "boinc": {
         "asks a second host": {"quorum": 1},
         "sets deadlines": {"deadline_s": 1e9},
@@ -450,6 +707,19 @@ BUGS: dict[str, dict[str, TakeOut]] = {
         "passes blocks on": _off("relay.announce", lambda *_, **__: None),
         "calls lost peers": _off("joining._on_redial"),
     },
+    "bittorrent": {
+        "checks hashes": _in_exchange(_trust_pieces),
+        "bans who lies": _off("ban"),
+        "tells of new pieces": _in_exchange(_off("_tell")),
+        "tells newcomers its pieces": _in_exchange(_off("greet")),
+        "keeps what it heard too early": _off("_catch_up"),
+        "looks after its peers": _off("_on_round"),
+    },
+    "central-index": {
+        "logs in again": _off("membership._retry_later"),
+        "drops who is silent": {"keep_alive_s": 3600.0},
+        "remembers its role": _off("restore"),
+    },
     "chord": {
         "has several successors": {"successors": 1},
         "copies again": _off("positions.0.replication.round", lambda end: end()),
@@ -460,6 +730,14 @@ BUGS: dict[str, dict[str, TakeOut]] = {
     "crdt": {
         "counts for each writer": lambda node: setattr(node, "writer", b"everyone"),
         "gossips": _off("gossip.on_round"),
+    },
+    "cyclon": {
+        "shuffles": _off("_on_period"),
+        "ages its entries": _off("view.grow_old"),
+    },
+    "direct": {
+        "knows everybody": {"topology": "ring"},
+        "tells newcomers its topics": _off("topics.on_up"),
     },
     "dynamo": {
         "keeps siblings": {"merge": "last-writer"},
@@ -476,6 +754,14 @@ BUGS: dict[str, dict[str, TakeOut]] = {
         "dials again": _off("dialing._on_round"),
         "tells newcomers its topics": _off("topics.on_up"),
         "passes messages on": _off("spread"),
+    },
+    "gnutella": {
+        "dials again": _off("growth._recall"),
+        "searches far enough": {"ttl": 2},
+    },
+    "gossipsub": {
+        "dials again": _off("dialing._on_round"),
+        "gossips": _off("gossip._announce"),
     },
     "hyparview": {
         "looks for new neighbors": _off("repair.begin"),
@@ -496,21 +782,40 @@ BUGS: dict[str, dict[str, TakeOut]] = {
         "keeps messages for who asks": _off("spreading.kept.get"),
         "knows what it has seen": {"memory": 1},
     },
+    "push-sum": {
+        "divides by the weight": lambda node: setattr(
+            node, "estimate", lambda: node.sum
+        ),
+    },
     "routers": {
         "punches holes": {"traversal": False},
         "falls back on a relay": {"traversal": kit.TraversalConfig(relays=False)},
         "keeps its hole open": {"traversal": kit.TraversalConfig(keep_alive_s=3600)},
+    },
+    "rumor": {
+        "loses interest": {"forget": "never"},
+        "asks for news": {"mode": "push"},
+        "tries several times": {"k": 1},
+    },
+    "serf": {
+        "exchanges past events": _off("delegate.merge", lambda *_, **__: None),
+        "knows what it has seen": _off("delegate.events.is_news", lambda *_: True),
     },
     "storage": {
         "has spare fragments": {"k": 4},
         "repairs": {"repair_at": 0},
     },
     "stream": {
+        "asks around near a deadline": _off("spreading.playback.is_late"),
         "shows what it has": _off("spreading._send_maps"),
         "waits for a late segment": _off("spreading.playback._is_overdue", bool),
     },
     "stream-trees": {
         "notices a silent parent": _off("spreading._drop_silent"),
+    },
+    "supernodes": {
+        "sends its table anew": _off("tables.on_change"),
+        "looks for ultrapeers": _off("growth._follow"),
     },
     "updates": {
         "tells newcomers the release": _off("views._on_up"),
@@ -521,6 +826,9 @@ BUGS: dict[str, dict[str, TakeOut]] = {
         "calls the dead": _off("healing.check"),
         "suspects who is silent": _off("beliefs.suspect"),
         "probes others": _off("detector.start"),
+    },
+    "vivaldi": {
+        "follows its springs": _off("position._follow_spring"),
     },
 }
 """Safeguards by what a protocol does with them, and what takes them out."""

@@ -4,10 +4,26 @@ from __future__ import annotations
 
 import pytest
 
-from p2pkit.harness.zoo import BUGS, WHOLE, without
+from p2pkit.harness.zoo import BUGS, WHOLE, Sharer, without
+from p2pkit.protocols import PROTOCOLS
 
 SEEDS = 200
 TAKEN_OUT = [(protocol, name) for protocol, names in BUGS.items() for name in names]
+
+
+def test_each_protocol_between_peers_has_a_trial_and_a_bug() -> None:
+    tried = {trial.protocol for trial in WHOLE.values()} | {Sharer.__base__}
+    left = {name for name, one in PROTOCOLS.items() if one not in tried}
+
+    assert left == {"tracker", "turn"}  # servers, which never speak to their like
+    assert {protocol for protocol, _ in TAKEN_OUT} == set(WHOLE)
+
+
+def test_a_liar_spoils_a_torrent_where_nobody_checks_hashes() -> None:
+    (wrong,) = without("bittorrent", "checks hashes").play(0).wrong
+
+    assert WHOLE["bittorrent"].play(0).holds
+    assert wrong.claim == "all get the true file"
 
 
 def test_a_message_gets_lost_where_nobody_dials_again() -> None:
