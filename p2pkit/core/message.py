@@ -109,6 +109,8 @@ class Framing(Protocol):
     """Cuts a stream into messages; protocols on streams name their own.
 
     Drivers call `start` for each stream, and `wrap` and `split` of what it returns.
+    One whose `split` returns each frame just as `wrap` did may say ``keeps_frames =
+    True``, which spares virtual time the cutting.
     """
 
     def start(self) -> Framing:

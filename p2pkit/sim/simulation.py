@@ -54,8 +54,9 @@ KERNEL_SHARE_BYTES = 700
 DEAD = NodeState.DEAD
 T = TypeVar("T")
 
-Entry = tuple[float, int, "NodeTimer | Arrival | None", Address, Address, bytes]
-"""Time, order of making, then a timer, or else a datagram: to, sender, bytes."""
+Entry = tuple[float, int, Any, Address, bytes | None]
+"""Time, order of making, for whom, from whom, and bytes. It is for an address if it is
+a datagram, for a `StreamEnd` if it is from `NOWHERE`, and for a timer without bytes."""
 
 NOWHERE: Address = ("", 0)
 
@@ -136,10 +137,9 @@ class Simulation:
             node_id = protocol_class.choose_id(rng, address, config)
         me = Contact(node_id, address)
         node, context = _make(self, name, protocol_class, me)
-        node.protocol = protocol_class(context, config)
+        node.run(protocol_class(context, config))
         if saved is not None:
             node.protocol.restore(saved)
-        node.hear = node.protocol.receive
         for listeners in listening:
             listeners[address] = node
         self.nodes[name] = node
@@ -305,18 +305,13 @@ class Scheduler:
     ) -> NodeTimer:
         """Call `call` at a time not before now; return its timer."""
         timer = NodeTimer(call, node)
-        heappush(self._heap, (at_s, next(self._order), timer, NOWHERE, NOWHERE, b""))
+        heappush(self._heap, (at_s, next(self._order), timer, NOWHERE, None))
         return timer
 
     def deliver_at(
-        self,
-        at_s: float,
-        to: Address,
-        sender: Address,
-        data: bytes,
-        on_stream: Arrival | None = None,
+        self, at_s: float, to: Address | StreamEnd, sender: Address, data: bytes
     ) -> None:
-        entry = (at_s, next(self._order), on_stream, to, sender, data)
+        entry = (at_s, next(self._order), to, sender, data)
         if at_s >= self._last_s:
             self._last_s = at_s
             self._flight.append(entry)
@@ -326,10 +321,6 @@ class Scheduler:
     def stop(self) -> None:
         """Make `run` return after what is happening now."""
         self.is_stopping = True
-
-    def note(self, data: bytes) -> None:
-        """Take delivered bytes and the time into the digest."""
-        self.digest = crc32(data, self.digest ^ (hash(self.now_s) & 0xFFFFFFFF))
 
     def run(self, until_s: float, most: float = float("inf")) -> int:
         """Let happen what is due up to `until_s`; return how much happened.
@@ -345,15 +336,21 @@ class Scheduler:
             if flight and (not heap or flight[0] < heap[0]):
                 if flight[0][0] > until_s:
                     break
-                now_s, _, timer, to, sender, data = flight.popleft()
+                now_s, _, to, sender, data = flight.popleft()
             elif heap and heap[0][0] <= until_s:
-                now_s, _, timer, to, sender, data = heappop(heap)
+                now_s, _, to, sender, data = heappop(heap)
             else:
                 break
             self.now_s = now_s
             count += 1
-            if timer is not None:
-                timer.ring()
+            if data is None:
+                to.ring()
+                continue
+            if sender is NOWHERE:
+                if to.node.is_reading:
+                    to.read(data)
+                else:
+                    to.node.take(partial(to.read, data))
                 continue
             node = listeners.get(to)
             if node is None and (node := self._behind_router(sender, to)) is None:
@@ -365,7 +362,7 @@ class Scheduler:
                 self.digest = crc32(data, self.digest ^ (hash(now_s) & 0xFFFFFFFF))
                 try:
                     message = node.decode(data)
-                    tally = node.received[message.__class__]
+                    tally = node.received[type(message)]
                     tally.messages += 1
                     tally.payload_bytes += len(data)
                     if self.tap is not None and self.tap.hears:
@@ -415,13 +412,11 @@ def _claim(
 def _make(
     sim: Simulation, name: str, kind: Any, me: Contact
 ) -> tuple[SimNode, SimContext]:
-    encode, decode, framing = kind.codec.encode, kind.codec.decode, framing_of(kind)
-    if kind.carrier == "both":
-        both = SimBothNode(sim, name, me, decode, framing)
-        return both, SimBothContext(both, encode)
-    if kind.carrier == "stream":
-        on_streams = SimStreamNode(sim, name, me, decode, framing)
-        return on_streams, SimStreamContext(on_streams, encode)
+    encode, decode = kind.codec.encode, kind.codec.decode
+    if kind.carrier in ("stream", "both"):
+        on_streams = SimStreamNode(sim, name, me, decode, framing_of(kind))
+        port = SimBothContext if kind.carrier == "both" else SimStreamContext
+        return on_streams, port(on_streams, encode)
     node = SimNode(sim, name, me, decode)
     return node, SimContext(node, encode)
 
@@ -443,6 +438,10 @@ class SimNode(Node):
         self.is_listening = True
         self._held: list[tuple[Address, bytes]] = []
         self._held_bytes = 0
+
+    def run(self, protocol: Any) -> None:
+        """Hand all messages to this instance."""
+        self.protocol, self.hear = protocol, protocol.receive
 
     def send_judged(self, to: Address, data: bytes) -> None:
         """Send a datagram as far as its length and the fault plan let it."""
@@ -530,7 +529,7 @@ class SimContext:
 
     def send(self, to: Address, message: Any) -> None:
         data, scheduler = self._encode(message), self._scheduler
-        tally = self._sent[message.__class__]
+        tally = self._sent[type(message)]
         tally.messages += 1
         tally.payload_bytes += len(data)
         tap = scheduler.tap
@@ -571,7 +570,8 @@ class StreamEnd:
     """One node's end of a stream."""
 
     __slots__ = (
-        "due_s", "framing", "inbox", "is_open", "node", "other", "peer", "queued_bytes",
+        "due_s", "framing", "inbox", "is_open", "node", "other", "peer", "uncut_bytes",
+        "unread_bytes",
     )  # fmt: skip
 
     def __init__(self, node: SimStreamNode, peer: Address) -> None:
@@ -580,25 +580,58 @@ class StreamEnd:
         self.framing = node.framing.start()
         self.inbox = bytearray()
         self.due_s = 0.0  # when the last byte sent from here arrives
-        self.queued_bytes = 0  # sent from here and not yet read there
+        self.unread_bytes = 0  # on their way here
+        self.uncut_bytes = -1  # up to which length a write is known to be one message
         self.is_open = True
 
-    def send(self, data: bytes) -> None:
-        """Put bytes on their way; a peer that does not read loses the stream."""
-        other, sim = self.other, self.node.sim
-        self.queued_bytes += len(data)
-        delay_s = sim.faults.fixed_delay_s
-        if delay_s is None:
-            delay_s = self.node.travel_s(other.node.me.address, len(data))
-        if delay_s is None or self.queued_bytes > WRITE_QUEUE_BYTES:
-            if delay_s is not None:
-                self.node.counters.drop("write queue full")
-            self.shut()
-            other.shut()
+    def meet(self, other: StreamEnd) -> None:
+        """Know the other end, and whether what it writes needs cutting.
+
+        Here each write arrives whole. A framing that `keeps_frames` would hand back
+        unchanged what its own codec has made; the bytes of any other it has to see.
+        """
+        self.other, ours, theirs = other, self.node, other.node
+        if getattr(ours.framing, "keeps_frames", False):
+            codec = ours.protocol.codec
+            if theirs.framing is ours.framing and theirs.protocol.codec is codec:
+                self.uncut_bytes = codec.max_bytes
+
+    def read(self, data: bytes) -> None:
+        """Hand complete messages to the protocol; flat, as `Scheduler.run` is."""
+        node, size = self.node, len(data)
+        self.unread_bytes -= size
+        if not self.is_open:
             return
-        if (due_s := sim.scheduler.now_s + delay_s) > self.due_s:
-            self.due_s = due_s
-        sim.scheduler.deliver_at(self.due_s, NOWHERE, NOWHERE, b"", Arrival(self, data))
+        scheduler = node.sim.scheduler
+        stamp = hash(scheduler.now_s) & 0xFFFFFFFF
+        scheduler.digest = crc32(data, scheduler.digest ^ stamp)
+        for payload in (data,) if size <= self.uncut_bytes else self._cut(data):
+            if not self.is_open or node.state is DEAD:
+                return
+            try:
+                decode, hear = node.decode, node.hear_stream or node.hear
+                message = decode(payload)
+                tally = node.received[type(message)]
+                tally.messages += 1
+                tally.payload_bytes += len(payload)
+                if scheduler.tap is not None and scheduler.tap.hears:
+                    scheduler.tap.heard(node, self.peer, message, payload)
+                hear(self.peer, message)
+            except RemoteProtocolError as error:
+                node.counters.reject(error.reason)
+            except Exception as error:  # noqa: BLE001  # a bug in one protocol
+                node.crash(error)
+
+    def _cut(self, data: bytes) -> list[bytes]:
+        self.inbox += data
+        try:
+            return self.framing.split(self.inbox)
+        except (FrameTooLarge, RemoteProtocolError) as error:
+            self.node.counters.reject(
+                "frame too large" if isinstance(error, FrameTooLarge) else error.reason
+            )
+            self.close()
+            return []
 
     def close(self) -> None:
         """Close this end now, and the other when what was sent has arrived."""
@@ -628,27 +661,10 @@ class StreamEnd:
         scheduler.call_at(self.due_s, partial(other.node.take, call))
 
 
-class Arrival:
-    """Bytes on their way along a stream; flat, for it is what a message there costs."""
-
-    __slots__ = ("data", "source")
-
-    def __init__(self, source: StreamEnd, data: bytes) -> None:
-        self.source, self.data = source, data
-
-    def ring(self) -> None:
-        """Have them read now, or after what a pause holds."""
-        node = self.source.other.node
-        if node.is_listening and not node._held_calls:
-            node.read(self.source, self.data)
-        else:
-            node.take(partial(node.read, self.source, self.data))
-
-
 class SimStreamNode(SimNode):
     """One node whose protocol runs on streams, in virtual time."""
 
-    __slots__ = ("_held_calls", "connecting", "framing", "streams")
+    __slots__ = ("_held_calls", "connecting", "framing", "hear_stream", "is_reading", "streams")
 
     def __init__(
         self,
@@ -663,6 +679,13 @@ class SimStreamNode(SimNode):
         self.streams: dict[Address, StreamEnd] = {}
         self.connecting: set[Address] = set()
         self._held_calls: deque[Callable[[], None]] = deque()
+        self.hear_stream: Any = None  # in place of `hear`, beside datagrams
+        self.is_reading = True  # alive, and done with what a pause has held
+
+    def run(self, protocol: Any) -> None:
+        super().run(protocol)
+        if protocol.carrier == "both":
+            self.hear_stream = protocol.receive_stream
 
     def travel_s(self, to: Address, size: int) -> float | None:
         """Return how long bytes to `to` are on their way; None if they never arrive."""
@@ -707,41 +730,6 @@ class SimStreamNode(SimNode):
     def tell_closed(self, peer: Address) -> None:
         self.guard(self.protocol.on_closed, peer)
 
-    def read(self, source: StreamEnd, data: bytes) -> None:
-        """Take bytes from a peer's end; hand complete messages to the protocol."""
-        end, scheduler = source.other, self.sim.scheduler
-        source.queued_bytes -= len(data)
-        if not source.other.is_open:
-            return
-        scheduler.note(data)
-        end.inbox += data
-        try:
-            payloads = end.framing.split(end.inbox)
-        except (FrameTooLarge, RemoteProtocolError) as error:
-            self._counters.reject(
-                "frame too large" if isinstance(error, FrameTooLarge) else error.reason
-            )
-            end.close()
-            return
-        for payload in payloads:
-            if not end.is_open or self.state is DEAD:
-                return
-            try:
-                message = self.decode(payload)
-                tally = self.received[message.__class__]
-                tally.messages += 1
-                tally.payload_bytes += len(payload)
-                if scheduler.tap is not None and scheduler.tap.hears:
-                    scheduler.tap.heard(self, end.peer, message, payload)
-                self._hand_over(end.peer, message)
-            except RemoteProtocolError as error:
-                self._counters.reject(error.reason)
-            except Exception as error:  # noqa: BLE001  # a bug in one protocol
-                self.crash(error)
-
-    def _hand_over(self, peer: Address, message: Any) -> None:
-        self.hear(peer, message)
-
     def _judged_s(self, source: Address, to: Address, size: int) -> float | None:
         fixed_s = self.sim.faults.fixed_delay_s
         if fixed_s is not None:
@@ -770,7 +758,8 @@ class SimStreamNode(SimNode):
             return
         near = StreamEnd(self, to)
         far = StreamEnd(listener, self.sim.free_address(host))
-        near.other, far.other = far, near
+        near.meet(far)
+        far.meet(near)
         far.due_s = at_s  # nothing from there overtakes the welcome
         listener.streams[far.peer] = far
         scheduler.call_at(at_s, partial(self._on_answer, near, far))
@@ -798,6 +787,10 @@ class SimStreamNode(SimNode):
             end.leave()
         self.streams.clear()
         self._held_calls.clear()
+        self.is_reading = False
+
+    def _hold(self) -> None:
+        self.is_listening = self.is_reading = False
 
     def _go_on(self) -> None:
         super()._go_on()
@@ -806,6 +799,7 @@ class SimStreamNode(SimNode):
     def _drain(self) -> None:
         while self._held_calls and self.state is NodeState.ALIVE:
             self._held_calls.popleft()()
+        self.is_reading = self.is_listening
 
 
 class SimStreamContext(SimContext):
@@ -816,18 +810,32 @@ class SimStreamContext(SimContext):
     def send(self, to: Address, message: Any) -> None:
         """Send one message on the stream to `to`; without one it is dropped."""
         node: Any = self._node
-        data = self._encode(message)
-        tally = self._sent[message.__class__]
+        encode, scheduler = self._encode, self._scheduler
+        data = encode(message)
+        tally = self._sent[type(message)]
         tally.messages += 1
         tally.payload_bytes += len(data)
-        tap = self._scheduler.tap
+        tap = scheduler.tap
         if tap is not None and tap.sends:
             tap.sent(node, to, message, data)
         end = node.streams.get(to)
         if end is None:
             node.lose(to, data, "no stream")
-        else:
-            end.send(end.framing.wrap(data))
+            return
+        data, other = end.framing.wrap(data), end.other
+        other.unread_bytes += len(data)
+        delay_s = self._faults.fixed_delay_s
+        if delay_s is None:
+            delay_s = node.travel_s(other.node.me.address, len(data))
+        if delay_s is None or other.unread_bytes > WRITE_QUEUE_BYTES:
+            if delay_s is not None:  # a peer that does not read loses the stream
+                node.counters.drop("write queue full")
+            end.shut()
+            other.shut()
+            return
+        if (due_s := scheduler.now_s + delay_s) > end.due_s:
+            end.due_s = due_s
+        scheduler.deliver_at(end.due_s, other, NOWHERE, data)
 
     def connect(self, to: Address) -> None:
         node: Any = self._node
@@ -841,15 +849,6 @@ class SimStreamContext(SimContext):
 
 
 # Datagrams and streams at one address, in virtual time.
-
-
-class SimBothNode(SimStreamNode):
-    """One node that listens for datagrams and for streams."""
-
-    __slots__ = ()
-
-    def _hand_over(self, peer: Address, message: Any) -> None:
-        self.protocol.receive_stream(peer, message)
 
 
 class SimBothContext(SimContext):

@@ -124,6 +124,9 @@ class BitcoinCodec:
 class BitcoinFraming:
     """Cuts a stream; each direction keeps to the magic of its first message."""
 
+    __slots__ = ("_ours", "_theirs")
+    keeps_frames = True
+
     def __init__(self) -> None:
         self._ours = self._theirs = b""
 
