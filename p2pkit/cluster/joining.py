@@ -11,7 +11,7 @@ from collections.abc import Sequence, Set
 from typing import TYPE_CHECKING, NoReturn
 
 from p2pkit.cluster.options import Hidden, progress
-from p2pkit.cluster.run import VIA, Run, Seat
+from p2pkit.cluster.run import Run, Seat
 from p2pkit.core import Address, ClusterError, RequestTimeout, topologies
 from p2pkit.observe import Snapshot
 from p2pkit.observe.converged import gaps
@@ -36,14 +36,10 @@ def join(
     are not ours; the first node joins through them, if any. `timeout_s`: how long all
     of it may take. `bar`: is told how many have joined.
     """
-    new = {one.index for one in newcomers}
-    inside = [
-        one
-        for one in run.seats
-        if one.state == "alive" and one.joined and one.index not in new
-    ]
     for one in newcomers:
-        one.crash, one.joined = None, False
+        one.crash = None
+        run.set_joined(one, False)
+    inside = run.members.now()
     todo, failed = list(newcomers), dict[str, str]()
     deadline_s, is_first = run.carrier.now() + timeout_s, not inside
     while todo:
@@ -51,7 +47,7 @@ def join(
         wave, todo = todo[:most], todo[most:]
         known = {one: _known(run, one, inside) or list(outside) for one in wave}
         failed |= _join_at_once(run, known, deadline_s)
-        inside += wave
+        inside.extend(one.index for one in wave)
         bar.update(len(wave))
     if run.linked and is_first and not any(one.is_attacker for one in newcomers):
         _follow(run, [one for one in newcomers if not one.joined], failed, deadline_s)
@@ -70,7 +66,7 @@ def _join_at_once(
     said = run.ask_each("join", orders, left_s)
     why = {name: reason for some in said.values() for name, reason in some}
     for one in known:
-        one.joined = one.name not in why
+        run.set_joined(one, one.name not in why)
     return why
 
 
@@ -101,12 +97,11 @@ def _linked(run: Run, one: Seat) -> list[Seat]:
     return [run.seats[other] for other in (run.linked or ())[one.index]]
 
 
-def _known(run: Run, newcomer: Seat, inside: Sequence[Seat]) -> list[Address]:
+def _known(run: Run, newcomer: Seat, inside: Sequence[int]) -> list[Address]:
     """Return the addresses that a node joins through."""
     if run.linked is not None and not newcomer.is_attacker:
         return [other.address for other in _linked(run, newcomer)]
-    via = run.rng.sample(inside, min(VIA, len(inside)))
-    return [other.address for other in via]
+    return run.draw(inside, run.rng)
 
 
 def settle(

@@ -12,6 +12,8 @@ import socket
 import sys
 import threading
 import warnings
+from array import array
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future
@@ -191,7 +193,7 @@ class Seat:
         self.address: Address = ("", 0)
         self._state, self._on_state = "dead", on_state
         self.disk: bytes | None = None  # what `save` returned when it last ended
-        self.joined = False  # whether its bootstrap ended well
+        self.joined = False  # whether its bootstrap ended well; see `Run.set_joined`
         self.crash: Crashed | None = None  # why it died, if by a bug in its class
         self.last: NodeSnapshot | None = None  # of a node whose process cannot answer
 
@@ -219,6 +221,35 @@ class Seat:
         )
 
 
+class Members:
+    """The places of the nodes that are alive and have joined, in order.
+
+    Kept up to date, so that a restart among 100,000 nodes need not visit them all.
+    """
+
+    def __init__(self) -> None:
+        self._places = array("i")
+        self._lock = threading.Lock()  # crashes are noted in the control thread
+
+    def note(self, seat: Seat) -> None:
+        """Put a node in or take it out, as its seat says."""
+        with self._lock:
+            places = self._places
+            at = bisect_left(places, seat.index)
+            is_in = at < len(places) and places[at] == seat.index
+            if seat.joined and seat.state == "alive":
+                if not is_in:
+                    places.insert(at, seat.index)
+            elif is_in:
+                del places[at]
+
+    def now(self, but: int = -1) -> array[int]:
+        """Return a copy, without the place `but`."""
+        places = self._places[:]
+        del places[bisect_left(places, but) : bisect_left(places, but + 1)]
+        return places
+
+
 def by_host(seats: Iterable[Seat]) -> dict[int, list[Seat]]:
     """Return seats by the number of their host."""
     hosts: dict[int, list[Seat]] = {}
@@ -242,6 +273,8 @@ class Run:
         self.rng: Any = Late(task.seed, "cluster")
         self.seats: list[Seat] = []
         self.by_name: dict[str, Seat] = {}
+        self.members = Members()
+        self._honest = 0  # seats that are no attacker's
         self.rules, self.link = task.rules, task.link
         # Whom each node joins through, and what it is called, if that is given
         self.linked: Linked | None = None
@@ -273,7 +306,7 @@ class Run:
 
     def seat(self, nodes: int) -> list[Seat]:
         """Construct more nodes and let them listen; they have not joined yet."""
-        first = sum(not one.is_attacker for one in self.seats)
+        first = self._honest
         ahead = len(self.seats) - first  # attackers, who have seats of their own
         homes = [host for host in range(self.homes) if self.carrier.is_up(host)]
         if not homes:
@@ -306,6 +339,7 @@ class Run:
             for host, some in hosts.items()
         }
         self.seats += seats
+        self._honest += sum(not one.is_attacker for one in seats)
         self.by_name |= {one.name: one for one in seats}
         for host, places in self.ask_each("add", orders, COMMAND_S).items():
             for one, place in zip(hosts[host], places, strict=True):
@@ -319,6 +353,11 @@ class Run:
         if not self.carrier.one_each:
             return False
         return sum(one.host == seat.host for one in self.seats) == 1
+
+    def paused_hosts(self) -> set[int]:
+        """Return the hosts whose processes are stopped, and cannot answer."""
+        seats = self.seats if self.carrier.one_each else ()
+        return {one.host for one in seats if one.last is not None}
 
     def retarget(self) -> None:
         """Tell hosts where nodes may send, if attackers are inside."""
@@ -365,7 +404,7 @@ class Run:
 
     def ask_all(self, command: str, *args: Any) -> list[Any]:
         """Ask every host that can answer; those gone or paused have no say."""
-        silent = {one.host for one in self.seats if one.last is not None}
+        silent = self.paused_hosts()
         futures = [
             self.carrier.begin(host, command, *args)
             for host in range(self.carrier.hosts)
@@ -459,7 +498,7 @@ class Run:
         self.restart(seat, keep_state)
 
         def ended(future: Future[Any]) -> None:
-            seat.joined = future.exception() is None and not future.result()
+            self.set_joined(seat, future.exception() is None and not future.result())
 
         order = [(seat.name, self._via(seat, rng))]
         self.carrier.begin(seat.host, "join", order).add_done_callback(ended)
@@ -467,12 +506,17 @@ class Run:
     def _via(self, seat: Seat, rng: Rng) -> list[Address]:
         if self.linked is not None and not seat.is_attacker:
             return [self.seats[other].address for other in self.linked[seat.index]]
-        known = [
-            one
-            for one in self.seats
-            if one.state == "alive" and one.joined and one is not seat
-        ]
-        return [one.address for one in rng.sample(known, min(VIA, len(known)))]
+        return self.draw(self.members.now(but=seat.index), rng)
+
+    def draw(self, places: Sequence[int], rng: Rng) -> list[Address]:
+        """Return the addresses of a few of these nodes, to join through."""
+        drawn = rng.sample(places, min(VIA, len(places)))
+        return [self.seats[place].address for place in drawn]
+
+    def set_joined(self, seat: Seat, joined: bool) -> None:
+        """Note whether a node's bootstrap has ended well."""
+        seat.joined = joined
+        self.members.note(seat)
 
     def _order(self, seat: Seat, command: str) -> bytes | None:
         saved: bytes | None = self.ask(
@@ -592,6 +636,7 @@ class Run:
             self.targets.discard(seat.address)
         else:
             self.targets.add(seat.address)
+        self.members.note(seat)
         self.newsroom.on_state(seat.name, seat.state)
 
     def _saw(self, record: Record) -> None:
@@ -713,7 +758,7 @@ class Run:
         A paused process obeys when it goes on, before anything else.
         """
         hosts = [one for one in range(self.carrier.hosts) if self.carrier.is_up(one)]
-        paused = {one.host for one in self.seats if one.last is not None}
+        paused = self.paused_hosts()
         futures = {one: self.carrier.begin(one, command, *args) for one in hosts}
         return [future for host, future in futures.items() if host not in paused]
 

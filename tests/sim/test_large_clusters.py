@@ -5,6 +5,7 @@ from random import Random
 from p2pkit import Cluster
 from p2pkit.cluster.processes.addresses import MAX_VIRTUAL_NODES, Addresses
 from p2pkit.core import format_address, parse_address
+from p2pkit.harness import Chaos
 from p2pkit.protocols import Kademlia
 
 
@@ -27,6 +28,23 @@ def test_nodes_of_large_clusters_look_around_more_rarely_unless_told() -> None:
 
     assert [one.config.look_around_s for one in usual] == [15, 150, 900]
     assert [one.config.look_around_s for one in told] == [15, 15]
+    assert [one.config.quick_join for one in usual] == [False, False, True]
+
+
+def test_members_are_those_alive_and_joined_whatever_befalls_them() -> None:
+    chaos = Chaos(kill=20, pause=20, cut=3, at_once=4)
+    with Cluster(Kademlia, 8, carrier="virtual", seed=1) as dht:
+        dht.follow(chaos.steps(Random(1), 8, 10.0))
+        seats, members, sizes = dht.run.seats, dht.run.members, set()
+        for _ in range(200):
+            dht.advance(0.05)
+            right = [one.index for one in seats if one.joined and one.state == "alive"]
+            sizes.add(len(right))
+
+            assert list(members.now()) == right
+            assert list(members.now(but=3)) == [one for one in right if one != 3]
+
+    assert len(sizes) > 2
 
 
 def test_a_quick_join_takes_fewer_messages_and_values_are_found() -> None:

@@ -107,7 +107,7 @@ class Watching:
     def _begin(self, command: str, *args: Any) -> list[Future[Any]]:
         """Give a command to every host; return the futures of those not paused."""
         carrier = self._run.carrier
-        paused = {seat.host for seat in self._run.seats if seat.last is not None}
+        paused = self._run.paused_hosts()
         hosts = [one for one in range(carrier.hosts) if carrier.is_up(one)]
         futures = {host: carrier.begin(host, command, *args) for host in hosts}
         return [future for host, future in futures.items() if host not in paused]

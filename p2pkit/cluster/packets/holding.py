@@ -57,7 +57,7 @@ class Held:
 @contextmanager
 def hold(run: Run) -> Iterator[Held]:
     """Have every host that can stand still until the block ends."""
-    paused = {one.host for one in run.seats if one.last is not None}
+    paused = run.paused_hosts()
     carrier = run.carrier
     futures = {
         host: carrier.begin(host, "hold")

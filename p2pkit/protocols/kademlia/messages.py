@@ -101,6 +101,7 @@ class KademliaConfig(Settings, frozen=True, kw_only=True):
     quick_join : bool
         Join with one contact in each bucket, and fill them later. That takes far
         fewer messages; until then lookups are longer, and bear fewer failures.
+        On in very large clusters: `scaled`.
     """
 
     k: Annotated[int, Meta(ge=1, le=100)] = 8
@@ -136,11 +137,12 @@ class KademliaConfig(Settings, frozen=True, kw_only=True):
 
         The nodes of a cluster share their processors, and all have just joined: ten
         thousand that look around every 15 s leave no time for anything else.
+        From 20,000 on they join quickly, which saves minutes.
         """
         if nodes < 2000:
             return self
         rarely_s = min(self.look_around_s * (nodes // 1000), self.refresh_s)
-        return self.of(self, look_around_s=rarely_s)
+        return self.of(self, look_around_s=rarely_s, quick_join=nodes >= 20_000)
 
 
 class Query(Message, frozen=True):
