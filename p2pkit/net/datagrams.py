@@ -10,6 +10,7 @@ import asyncio
 import errno
 import socket
 from collections.abc import Callable
+from time import monotonic
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.core import (
@@ -37,6 +38,10 @@ if TYPE_CHECKING:
 
 BATCH = 32
 """Datagrams that one node reads before others have their turn."""
+
+SINGLY_S = 0.05
+"""How long a node that had little to read takes one datagram a turn. Short beside any
+time-out: after a stall, all answers must be read before the timers ring."""
 
 MAX_DELAYED = 262_144
 """Datagrams of one network that a fault plan may delay at a time."""
@@ -66,7 +71,7 @@ class DatagramNode(NetNode):
 
     __slots__ = (
         "_decode", "_delayed", "_hear", "_kernel_drops", "_most_bytes", "_recvfrom",
-        "_round", "_round_bytes", "_take", "_undecoded", "sendto",
+        "_round", "_round_bytes", "_singly_s", "_take", "_undecoded", "sendto",
     )  # fmt: skip
 
     def __init__(
@@ -82,6 +87,7 @@ class DatagramNode(NetNode):
         self._hear: Callable[[Address, Any], None] = lambda sender, message: None
         self._kernel_drops = 0
         self._delayed = 0
+        self._singly_s = 0.0  # until when, see `on_readable`
         # What went another way than straight to the kernel: less what did not arrive
         # there, and more what arrived there after all, once or several times.
         self._round = self._round_bytes = 0
@@ -127,12 +133,18 @@ class DatagramNode(NetNode):
         super().open()
 
     def on_readable(self) -> None:
-        """Take what has arrived, up to a batch."""
+        """Take what has arrived, up to a batch.
+
+        To find a socket empty costs as much as to read it. So a node to which they came
+        one by one takes just one for a while; the loop calls again if there are more.
+        """
         recvfrom, take, most_bytes = self._recvfrom, self._take, self._most_bytes + 1
-        for _ in range(BATCH):
+        now_s = monotonic()
+        for taken in range(1 if now_s < self._singly_s else BATCH):
             try:
                 data, sender = recvfrom(most_bytes)
             except BlockingIOError:
+                self._singly_s = now_s + SINGLY_S if taken <= 1 else 0.0
                 return
             except OSError as error:
                 self.on_receive_error(error)
@@ -150,7 +162,7 @@ class DatagramNode(NetNode):
         message = None
         try:
             message = self._decode(data)
-            tally = self.received[message.__class__]
+            tally = self.received[type(message)]
             tally.messages += 1
             tally.payload_bytes += len(data)
             tap = self.network.tap
@@ -264,7 +276,7 @@ class DatagramContext(NetContext):
 
     def send(self, to: Address, message: Any) -> None:
         data = self._encode(message)
-        tally = self._sent[message.__class__]
+        tally = self._sent[type(message)]
         tally.messages += 1
         tally.payload_bytes += len(data)
         node: Any = self._node

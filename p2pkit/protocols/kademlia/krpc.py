@@ -44,10 +44,10 @@ def write(message: Message) -> bytes:
 
     Raises `LocalProtocolError` if it is no message of the DHT.
     """
-    if isinstance(message, m.Reply):
-        return _write_reply(message)
     if type(message) in _WRITERS:
         return _write_query(message)
+    if isinstance(message, m.Reply):
+        return _write_reply(message)
     if isinstance(message, m.Error):
         error: list[Bencodable] = [message.code, message.text.encode()]
         return bencode({b"t": message.tid, b"y": b"e", b"e": error})
@@ -100,7 +100,7 @@ class Refused(RemoteProtocolError):
 def _write_query(message: Any) -> bytes:
     method, arguments_of = _WRITERS[type(message)]
     arguments = arguments_of(message)
-    arguments[b"id"] = _id_bytes(message.sender_id)
+    arguments[b"id"] = message.sender_id.to_bytes(20)
     whole = {b"t": message.tid, b"y": b"q", b"q": method, b"a": arguments}
     if message.read_only:
         whole[b"ro"] = 1
@@ -122,7 +122,7 @@ def _read_query(tid: bytes, whole: Fields) -> Message:
 
 
 def _write_target(query: m.FindNode | m.Get | m.SampleInfohashes) -> Fields:
-    fields: Fields = {b"target": _id_bytes(query.target)}
+    fields: Fields = {b"target": query.target.to_bytes(20)}
     return fields | {b"want": list(query.want)} if query.want else fields
 
 
@@ -136,7 +136,7 @@ def _read_sample_query(tid: bytes, sender: int, a: Fields, read_only: bool) -> M
 
 
 def _write_get_peers(query: m.GetPeers) -> Fields:
-    fields: Fields = {b"info_hash": _id_bytes(query.infohash)}
+    fields: Fields = {b"info_hash": query.infohash.to_bytes(20)}
     return fields | {b"want": list(query.want)} if query.want else fields
 
 
@@ -146,7 +146,7 @@ def _read_get_peers(tid: bytes, sender: int, a: Fields, read_only: bool) -> Mess
 
 def _write_announce_peer(query: m.AnnouncePeer) -> Fields:
     return {
-        b"info_hash": _id_bytes(query.infohash),
+        b"info_hash": query.infohash.to_bytes(20),
         b"port": query.port,
         b"token": query.token,
         b"implied_port": int(query.implied_port),
@@ -217,7 +217,7 @@ _READERS: dict[bytes, Callable[[bytes, int, Fields, bool], Message]] = {
 
 
 def _write_reply(reply: m.Reply) -> bytes:
-    fields: Fields = {b"id": _id_bytes(reply.sender_id)}
+    fields: Fields = {b"id": reply.sender_id.to_bytes(20)}
     if reply.nodes is not None:
         fields[b"nodes"] = b"".join(map(_pack_node, reply.nodes))
     if reply.nodes6 is not None:
@@ -233,7 +233,7 @@ def _write_reply(reply: m.Reply) -> bytes:
     if reply.sample is not None:
         fields[b"interval"] = reply.sample.interval_s
         fields[b"num"] = reply.sample.num
-        fields[b"samples"] = b"".join(map(_id_bytes, reply.sample.infohashes))
+        fields[b"samples"] = b"".join(x.to_bytes(20) for x in reply.sample.infohashes)
     whole = {b"r": fields, b"t": reply.tid, b"y": b"r"}
     if reply.observed is not None:
         whole[b"ip"] = pack_address(reply.observed)
@@ -278,7 +278,7 @@ def _read_id(fields: Fields, key: bytes) -> int:
     raw = fields.get(key)
     if type(raw) is not bytes or len(raw) != 20:
         raise Refused("no id of 20 bytes")
-    return int.from_bytes(raw, "big")
+    return _from_bytes(raw)
 
 
 def _read_bytes(fields: Fields, key: bytes, default: bytes | None = None) -> bytes:
@@ -309,7 +309,7 @@ def _read_contacts(r: Fields, key: bytes, size: int) -> tuple[Contact, ...]:
     raw = _read_bytes(r, key, b"")
     if len(raw) % size:
         raise Refused("cut-off contact")
-    return tuple(map(_unpack_node, _pieces(raw, size)))
+    return tuple(map(_unpack_node, _cutter(size, len(raw))(raw)))
 
 
 def _read_peers(r: Fields) -> tuple[Address, ...]:
@@ -325,7 +325,7 @@ def _read_sample(r: Fields) -> m.Sample:
     raw = _read_bytes(r, b"samples")
     if len(raw) % 20:
         raise Refused("cut-off infohash")
-    infohashes = tuple(int.from_bytes(one, "big") for one in _pieces(raw, 20))
+    infohashes = tuple(map(int.from_bytes, _cutter(20, len(raw))(raw)))
     return m.Sample(
         _read_number(r, b"interval", 0), _read_number(r, b"num", 0), infohashes
     )
@@ -359,11 +359,8 @@ def _read_item(fields: Fields) -> Item:
 
 NODE_BYTES, NODE6_BYTES = 26, 38
 MAX_NAMED = 1 << 18  # more than the largest cluster has nodes
+_from_bytes = int.from_bytes  # to find it takes as long as to call it
 _PORT = struct.Struct("!H")
-
-
-def _id_bytes(node_id: int) -> bytes:
-    return node_id.to_bytes(20, "big")
 
 
 @lru_cache(maxsize=1 << 14)
@@ -386,7 +383,7 @@ class _Packed(dict[Contact, bytes]):
         if len(self) >= MAX_NAMED:
             self.clear()
             _UNPACKED.clear()
-        raw = _id_bytes(contact.id) + pack_address(contact.address)
+        raw = contact.id.to_bytes(20) + pack_address(contact.address)
         shared = _UNPACKED[raw] = _read_node(raw)
         self[shared] = raw  # tables hold this very object, which spares a comparison
         return raw
@@ -408,11 +405,7 @@ def _read_node(raw: bytes) -> Contact:
     return Contact(int.from_bytes(raw[:20], "big"), unpack_address(raw[20:]))
 
 
-def _pieces(raw: bytes, size: int) -> tuple[bytes, ...]:
-    """Cut `raw` into pieces of `size` bytes, which must leave no rest."""
-    return _layout(size, len(raw) // size).unpack(raw)
-
-
 @lru_cache(maxsize=64)
-def _layout(size: int, count: int) -> struct.Struct:
-    return struct.Struct(f"{size}s" * count)
+def _cutter(size: int, length: int) -> Callable[[bytes], tuple[bytes, ...]]:
+    """Return what cuts `length` bytes into pieces of `size`, which leave no rest."""
+    return struct.Struct(f"{size}s" * (length // size)).unpack

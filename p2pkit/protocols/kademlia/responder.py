@@ -7,6 +7,7 @@ Read next: ``values.py``, what is kept for others, and what others keep for us.
 
 from __future__ import annotations
 
+from functools import lru_cache
 from hashlib import sha1
 from typing import TYPE_CHECKING, Any, assert_never
 
@@ -55,12 +56,12 @@ class Responder:
         match query:
             case m.FindNode():
                 return self._reply(sender, query, self._nearest(query.target, query))
+            case m.Get():
+                return self._on_get(sender, query)
             case m.Ping():
                 return self._reply(sender, query)
             case m.GetPeers():
                 return self._on_get_peers(sender, query)
-            case m.Get():
-                return self._on_get(sender, query)
             case m.AnnouncePeer():
                 return self._on_announce_peer(sender, query)
             case m.Put():
@@ -211,5 +212,6 @@ class Tokens:
         self.rotated_s += turns * self.rotate_s
 
 
+@lru_cache(1 << 14)  # the same few ask again and again
 def _token(secret: bytes, host: str) -> bytes:
     return sha1(secret + host.encode(), usedforsecurity=False).digest()[:8]

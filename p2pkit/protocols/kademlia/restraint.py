@@ -44,7 +44,11 @@ class Restraint:
 
     def send(self, to: Address, query: Query, answer: m.Reply | m.Error) -> None:
         """Send an answer, now or when `to` has answered a ping."""
-        if isinstance(answer, m.Error) or self._may_have(to, query, answer):
+        if (
+            not self.factor
+            or isinstance(answer, m.Error)
+            or self._may_have(to, query, answer)
+        ):
             self.peers.ctx.send(to, answer)
         elif query.read_only:
             short = m.Reply(query.tid, answer.sender_id, token=answer.token)
@@ -53,7 +57,7 @@ class Restraint:
             self._ask_first(Contact(query.sender_id, to), answer)
 
     def _may_have(self, to: Address, query: Query, answer: m.Reply) -> bool:
-        if not self.factor or self._is_proved(to):
+        if self._is_proved(to):
             return True
         return len(write(answer)) <= self.factor * len(write(query))
 
