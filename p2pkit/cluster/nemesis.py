@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from math import inf
+from operator import attrgetter
 from typing import Any, NamedTuple, Protocol, Self
 
 import msgspec
@@ -176,8 +177,7 @@ class Step(msgspec.Struct, frozen=True):
     def begin(self, run: Run) -> None:
         """Do it now, and have it mended when it is time."""
         if self.do == "call":
-            node, verb, *args = self.args
-            run.call(node, verb, tuple(args), {})
+            run.call(self.args[0], self.args[1], tuple(self.args[2:]), {})
             return
         end = FAULTS[self.do].begin(run, *self.args)
         if end is not None and self.lasts_s < inf:
@@ -428,7 +428,7 @@ def follow(run: Run, steps: Iterable[Step]) -> Following:
 
     Raises `ClusterError` at once if one of them can never be done.
     """
-    plan = sorted(steps, key=lambda one: one.at_s)
+    plan = sorted(steps, key=attrgetter("at_s"))
     for one in plan:
         one.require(run)
     return Following(run, ((one.at_s, partial(one.begin, run)) for one in plan))

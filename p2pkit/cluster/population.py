@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable
-from functools import partial
+from functools import cache, partial
 from sys import intern
 from typing import Any, Protocol
 
@@ -108,7 +108,7 @@ class Population:
     def do(self, command: str, *args: Any) -> Operation[Any]:
         """Carry out one command; its result, or its error, is the operation's."""
         try:
-            value = getattr(self, intern(f"do_{command}"))(*args)  # found faster
+            value = getattr(self, _method_of(command))(*args)
         except P2PError as error:
             failed: Operation[Any] = Operation(command)
             failed.fail(error)
@@ -147,7 +147,7 @@ class Population:
     ) -> Any:
         """Call a public verb of a node."""
         call = getattr(self._protocol(name), verb)
-        value = self._guarded(name, call, *args, **kwargs)
+        value = self._guarded(name, call, args, kwargs)
         if isinstance(value, Operation):
             return self._watched(name, value)
         return tuple(value) if hasattr(value, "__next__") else value
@@ -256,11 +256,15 @@ class Population:
         return node.protocol
 
     def _guarded(
-        self, name: str, call: Callable[..., Any], *args: Any, **kwargs: Any
+        self,
+        name: str,
+        call: Callable[..., Any],
+        args: tuple[Any, ...] = (),
+        kwargs: dict[str, Any] | None = None,
     ) -> Any:
         """Call into a protocol; a bug in it ends its node and nothing else."""
         try:
-            return call(*args, **kwargs)
+            return call(*args, **kwargs) if kwargs else call(*args)
         except P2PError:
             raise
         except Exception as error:  # noqa: BLE001  # a bug in the protocol's class
@@ -379,6 +383,11 @@ class Population:
         if confined is not None:
             via = [confined.require(one) for one in via]
         return _operation("bootstrap", self._protocol(name).bootstrap(via))
+
+
+@cache
+def _method_of(command: str) -> str:
+    return intern(f"do_{command}")  # found faster
 
 
 def _operation(verb: str, value: Any) -> Operation[Any]:

@@ -100,11 +100,10 @@ class VirtualCarrier:
     def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
         with self.turns:
             self._tick_anew()
-            deadline_s = self.now() + timeout_s
-            ended = all(
-                future.done() or self._run(future, deadline_s - self.now())
-                for future in futures
-            )
+            deadline_s, ended = self.now() + timeout_s, True
+            for one in futures:
+                if ended and not one.done():
+                    ended = self._run(one, deadline_s - self.now())
             self._tell(rest=False)
             return ended
 
@@ -288,7 +287,7 @@ class Turns:
             raise
         return self
 
-    def __exit__(self, *error: object) -> None:
+    def __exit__(self, kind: Any = None, error: Any = None, trace: Any = None) -> None:
         self._depth -= 1
         if not self._depth:
             with self._lock:

@@ -213,16 +213,16 @@ class Operation(Generic[T]):
     """
 
     steps: tuple[Step, ...] = ()  # the trace; whoever steps it fills it in
-    done = False
-    error: P2PError | None = None
-    _result: T | None = None
-    _then: tuple[Callable[[Operation[T]], object], ...] = ()
 
     def __init__(
         self, verb: str, target: int = 0, number: int = 0, began_s: float = 0.0
     ) -> None:
         self.verb, self.target, self.number = verb, target, number
         self.began_s = began_s
+        self.done = False
+        self.error: P2PError | None = None
+        self._result: T | None = None
+        self._then: tuple[Callable[[Operation[T]], object], ...] = ()
 
     @property
     def result(self) -> T:
@@ -240,11 +240,17 @@ class Operation(Generic[T]):
 
     def finish(self, result: T) -> None:
         """End with a result; what comes later changes nothing."""
-        self._end(result, None)
+        if not self.done:
+            self.done, self._result = True, result
+            then, self._then = self._then, ()
+            for call in then:
+                call(self)
 
     def fail(self, error: P2PError) -> None:
         """End with an error; what comes later changes nothing."""
-        self._end(None, error)
+        if not self.done:
+            self.error = error
+            self.finish(None)  # type: ignore[arg-type]  # `result` raises the error
 
     def then(self, call: Callable[[Operation[T]], object]) -> None:
         """Call `call` with this operation when it has ended, at once if it has."""
@@ -259,14 +265,6 @@ class Operation(Generic[T]):
         return Finished(
             self.number, self.verb, self.target, ok, self.began_s, self.steps, why
         )
-
-    def _end(self, result: Any, error: P2PError | None) -> None:
-        if self.done:
-            return
-        self.done, self._result, self.error = True, result, error
-        then, self._then = self._then, ()
-        for call in then:
-            call(self)
 
 
 # Delivery: what protocols that carry news to many have in common.
@@ -328,7 +326,7 @@ class Recent(OrderedDict[K, V]):
 
     def put(self, key: K, value: V) -> None:
         """Set an entry; one that is new may push the oldest out."""
-        if key not in self and len(self) >= self.limit:
+        if len(self) >= self.limit and key not in self:
             self.popitem(last=False)
         self[key] = value
 

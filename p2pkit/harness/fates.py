@@ -8,9 +8,12 @@ Read next: ``trial.py``.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from copy import deepcopy
 from random import Random
 from typing import Any
 from zlib import crc32
+
+from msgspec.structs import replace
 
 from p2pkit.core import Address
 from p2pkit.faults import Chance, Link, Packet
@@ -53,7 +56,7 @@ class Way:
 
 
 class Book:
-    """Decides what becomes of each message of a run, and keeps it.
+    """What decides the fate of each message of a run, and the fates so far.
 
     The fate of a message hangs on the message alone: who sends it to whom, and when. So
     a step that is left out changes nothing for messages that have no part in it.
@@ -65,39 +68,18 @@ class Book:
     def __init__(
         self, luck: str, usual_s: float | None = None, odd: Iterable[Odd] = ()
     ) -> None:
-        self._luck, self._dice = crc32(luck.encode()), Dice()
-        self._usual = None if usual_s is None else Fate((usual_s,))
-        self._odd = {one[:3]: Fate(one[3], "lost", one[4]) for one in odd}
-        self._ways: dict[tuple[Address, Address], Way] = {}
-
-    def fate(self, link: Link, packet: Packet) -> Fate:
-        pair = packet.source, packet.to
-        way = self._ways.get(pair)
-        if way is None:
-            way = self._ways[pair] = Way(crc32(repr(pair).encode()))
-        if self._usual is not None:
-            found = self._odd.get((*pair, len(way.fates) + 1), self._usual)
-        else:
-            at_s = packet.at_s
-            way.place = way.place + 1 if way.at_s == at_s else 0
-            way.at_s = at_s
-            # Numbers, unlike texts, have the same hash in every process.
-            self._dice.state = hash((self._luck, way.mark, at_s, way.place)) & WORD
-            found = Link.judge(link, packet, self._dice)
-        way.fates.append(found)
-        return found
+        self.luck, self.dice = crc32(luck.encode()), Dice()
+        self.usual = None if usual_s is None else Fate((usual_s,))
+        self.odd = {one[:3]: Fate(one[3], "lost", one[4]) for one in odd}
+        self.ways: dict[tuple[Address, Address], Way] = {}
 
     def fates(self) -> dict[tuple[Address, Address, int], Fate]:
         """Return what became of each message, by sender, receiver, and number."""
         return {
             (*pair, number): fate
-            for pair, way in self._ways.items()
+            for pair, way in self.ways.items()
             for number, fate in enumerate(way.fates, 1)
         }
-
-    def __deepcopy__(self, memo: object) -> Book:
-        """Return itself: a plan copies its links, and there is one book a run."""
-        return self
 
 
 class Booked(Link, frozen=True, kw_only=True):
@@ -111,4 +93,26 @@ class Booked(Link, frozen=True, kw_only=True):
         return None
 
     def judge(self, packet: Packet, rng: Chance) -> Fate:
-        return self.book.fate(self, packet)
+        book, pair = self.book, (packet.source, packet.to)
+        way = book.ways.get(pair)
+        if way is None:
+            way = book.ways[pair] = Way(crc32(repr(pair).encode()))
+        if book.usual is not None:
+            found = book.odd.get((*pair, len(way.fates) + 1), book.usual)
+        else:
+            at_s = packet.at_s
+            way.place = way.place + 1 if way.at_s == at_s else 0
+            way.at_s = at_s
+            # Numbers, unlike texts, have the same hash in every process.
+            book.dice.state = hash((book.luck, way.mark, at_s, way.place)) & WORD
+            found = Link.judge(self, packet, book.dice)
+        way.fates.append(found)
+        return found
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> Booked:
+        """Keep the book: a plan copies its links, and there is one book a run."""
+        return replace(
+            self,
+            latency=deepcopy(self.latency, memo),
+            bandwidth=deepcopy(self.bandwidth, memo),
+        )

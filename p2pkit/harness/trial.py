@@ -17,8 +17,9 @@ import sys
 import warnings
 from ast import literal_eval
 from bisect import bisect
+from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
-from concurrent.futures import Future, ProcessPoolExecutor, as_completed
+from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from contextlib import suppress
 from copy import copy
 from dataclasses import replace
@@ -27,6 +28,7 @@ from itertools import accumulate, count, islice, permutations
 from math import inf
 from multiprocessing import get_context
 from multiprocessing.connection import Connection
+from operator import attrgetter
 from statistics import fmean, median
 from threading import Thread
 from time import monotonic
@@ -78,7 +80,7 @@ BATCH = 16
 """Seeds that another process is handed at a time, at most."""
 
 ALONE_S = 2.0
-"""After how long other processes help, which take as long to start."""
+"""Seconds of work that are not worth starting other processes."""
 
 NEAR = 0.1
 """Share by which virtual time and sockets may differ and still agree."""
@@ -430,13 +432,13 @@ class Trial:
         steps = [*case.steps, *(step for one in clients for step in one.steps)]
         return Played(
             msgspec.structs.replace(case, steps=_in_order(steps)),
-            tuple([_since(began_s, one) for one in cluster.history]),
+            _since(began_s, cluster.history),
             cluster.trace,
             tuple(verdicts),
             book,
             names,
             counters,
-            tuple(_since(began_s, one) for one in flights),
+            _since(began_s, flights),
             overlay,
         )
 
@@ -489,24 +491,31 @@ class Trial:
         # Ctrl-C is said by what is returned.
         with suppress(KeyboardInterrupt), patient_collector():
             most = processes or os.cpu_count() or 1
-            for part in self._parts(some, most, BATCH if stops else 1):
+            for part in self._parts(some, most, stops):
                 found |= part
                 if stops and False in part.values():
                     break
         return Seeds(len(some), found)
 
     def _parts(
-        self, seeds: list[int], most: int, size: int
+        self, seeds: list[int], most: int, stops: bool
     ) -> Iterator[dict[int, bool | None]]:
-        """Try so many seeds at a time; others get what takes them a second at most."""
-        until_s, done = monotonic() + ALONE_S, 0
-        while done < len(seeds) and (most == 1 or monotonic() < until_s):
-            yield self._try(seeds[done : done + size])
-            done += size
-        size = min(BATCH, max(1, done // 2))
+        """Try seeds alone until it is clear that they take long; then share them."""
+        began_s, done = monotonic(), 0
+        while done < len(seeds):
+            took_s = monotonic() - began_s
+            # Who stops at a failure may need only a few of them.
+            is_long = not stops and took_s * len(seeds) > ALONE_S * done
+            if most > 1 and took_s >= (ALONE_S / 10 if is_long else ALONE_S):
+                break
+            part = seeds[done : done + (BATCH if stops else 1)]
+            yield self._try(part)
+            done += len(part)
+        size = min(BATCH, max(1, done // 4))
         parts = [seeds[at : at + size] for at in range(done, len(seeds), size)]
         if parts:
-            yield from (found for _, found in spread(self._try, parts, most))
+            shared = spread(self._try, parts, most, here_too=True)
+            yield from (found for _, found in shared)
 
     def __getstate__(self) -> dict[str, Any]:
         """Return what goes to other processes, its functions by value if need be."""
@@ -519,6 +528,7 @@ class Trial:
         for seed in seeds:
             played = self.play(seed)
             found[seed] = played.holds and (all(played.verdicts) or None)
+            del played
             # A closed cluster is cyclic garbage: cheapest to free while it is cached.
             gc.collect(1)
         return found
@@ -646,26 +656,41 @@ class Seeds(NamedTuple):
 
 
 def spread(
-    run: Callable[[C], T], cases: Sequence[C], most: int | None = None
+    run: Callable[[C], T],
+    cases: Sequence[C],
+    most: int | None = None,
+    *,
+    here_too: bool = False,
 ) -> Iterator[tuple[int, T]]:
     """Yield the place of each case, and what a run gives for it, as they end.
 
     At most so many are done at a time; as many as there are processors if not given.
+    With `here_too`, this process is one of them, and works while the others start.
     `run` and `cases` may come from a notebook's cell.
     """
     context = get_context("spawn")  # whoever asks may have threads
     need, asker = context.Pipe(duplex=False)
-    most = min(most or os.cpu_count() or 1, len(cases))
-    pool = ProcessPoolExecutor(most, context, _help, (need,))
-    work, packed, main = pack(run), map(pack, cases), sys.modules["__main__"]
+    others = max(1, min(most or os.cpu_count() or 1, len(cases)) - here_too)
+    pool = ProcessPoolExecutor(others, context, _help, (need,))
+    work, main = pack(run), sys.modules["__main__"]
+    left, given = deque(enumerate(cases)), dict[Future[bytes], int]()
     try:
-        # They need no script of ours, which would do all cases in each of them.
-        sys.modules["__main__"] = ModuleType("__main__")
-        try:
-            places = {pool.submit(_do, work, one): at for at, one in enumerate(packed)}
-        finally:
-            sys.modules["__main__"] = main
-        yield from ((places[one], unpack(one.result())) for one in as_completed(places))
+        while left or given:
+            # They need no script of ours, which would do all cases in each of them.
+            sys.modules["__main__"] = ModuleType("__main__")
+            try:
+                while left and len(given) < min(3 * others, others + len(left) // 2):
+                    place, case = left.popleft()
+                    given[pool.submit(_do, work, pack(case))] = place
+            finally:
+                sys.modules["__main__"] = main
+            if here_too and left:
+                place, case = left.popleft()
+                yield place, run(case)
+            else:
+                wait(given, return_when=FIRST_COMPLETED)
+            for one in [one for one in given if one.done()]:
+                yield given.pop(one), unpack(one.result())
     finally:
         asker.close()
         need.close()
@@ -674,7 +699,6 @@ def spread(
 
 def _help(need: Connection) -> None:
     """Let Ctrl-C be the asker's, and end when it needs no help, however it ends."""
-    patient_collector().__enter__()
     signal.signal(signal.SIGINT, signal.SIG_IGN)
 
     def follow() -> None:
@@ -687,6 +711,7 @@ def _help(need: Connection) -> None:
 _load = lru_cache(maxsize=1)(unpack)
 
 
+@patient_collector()
 def _do(work: bytes, case: bytes) -> bytes:
     return pack(_load(work)(unpack(case)))
 
@@ -741,10 +766,12 @@ class _Watchman:
                 self.latest[claim] = replace(found, detail=said, evidence=seen)
 
 
-def _since(began_s: float, one: T) -> T:
-    """Return a call or a flight with times that count from a moment."""
-    if not began_s:
-        return one
+def _since(began_s: float, some: Iterable[T]) -> tuple[T, ...]:
+    """Return calls or flights with times that count from a moment."""
+    return tuple(map(partial(_moved, began_s), some) if began_s else some)
+
+
+def _moved(began_s: float, one: T) -> T:
     times = ("began_s", "ended_s", "sent_s", "heard_s")
     found = {name: getattr(one, name, None) for name in times}
     moved = {name: at_s - began_s for name, at_s in found.items() if at_s is not None}
@@ -760,7 +787,7 @@ def _numbered(case: Case, cluster: Cluster) -> Case:
 
 
 def _in_order(steps: Iterable[Step]) -> tuple[Step, ...]:
-    return tuple(sorted(steps, key=lambda one: one.at_s))
+    return tuple(sorted(steps, key=attrgetter("at_s")))
 
 
 class _Waiting:

@@ -19,6 +19,7 @@ from concurrent.futures import Future
 from functools import partial
 from itertools import count, pairwise
 from math import inf
+from operator import attrgetter
 from typing import Any, Literal, NamedTuple, Protocol
 from zlib import crc32
 
@@ -62,14 +63,7 @@ class Call(msgspec.Struct, frozen=True):
 
     def ended(self, at_s: float, answer: Future[Any]) -> Call:
         """Return the same call with what became of it."""
-        asked = self.node, self.verb, self.args, self.began_s
-        error = answer.exception()
-        if error is None:
-            return Call(*asked, at_s, "ok", brief(answer.result()))
-        # Whoever gave up, or was killed, may have done it all the same.
-        if isinstance(error, LocalProtocolError):
-            return Call(*asked, at_s, "failed", str(error))
-        return Call(*asked, inf, "unknown", str(error))
+        return _ended(self.node, self.verb, self.args, self.began_s, at_s, answer)
 
     def said(self) -> str:
         """Return what was asked and answered, without the times."""
@@ -82,6 +76,19 @@ class Call(msgspec.Struct, frozen=True):
             return f"at first {self.args[-1]!r}"
         until = "..." if self.ended_s == inf else f"{self.ended_s:.3f}"
         return f"{self.began_s:.3f} to {until}  {self.said()}"
+
+
+def _ended(
+    node: int, verb: str, args: tuple[Any, ...], began_s: float, at_s: float,
+    answer: Future[Any],
+) -> Call:  # fmt: skip
+    error = answer.exception()
+    if error is None:
+        return Call(node, verb, args, began_s, at_s, "ok", brief(answer.result()))
+    if isinstance(error, LocalProtocolError):
+        return Call(node, verb, args, began_s, at_s, "failed", str(error))
+    # Whoever gave up, or was killed, may have done it all the same.
+    return Call(node, verb, args, began_s, inf, "unknown", str(error))
 
 
 def brief(value: Any) -> Any:
@@ -122,22 +129,20 @@ class History:
         began_s: float,
     ) -> None:
         """Keep a call that has begun, and what becomes of it."""
-        call = Call(node, verb, tuple(map(brief, args)), began_s)
+        number, args = next(self._numbers), tuple(map(brief, args)) if args else ()
         if answer.done():
-            self._keep(call.ended(self._now(), answer))
+            call = _ended(node, verb, args, began_s, self._now(), answer)
+            self._calls.put(number, call)
         else:
-            answer.add_done_callback(partial(self._on_end, self._keep(call)))
+            self._calls.put(number, Call(node, verb, args, began_s))
+            answer.add_done_callback(partial(self._on_end, number))
 
     def refuse(self, node: int, verb: str, args: tuple[Any, ...], reason: str) -> None:
         """Keep a call that nobody was there to hear."""
         now_s = self._now()
         given = tuple(map(brief, args))
-        self._keep(Call(node, verb, given, now_s, now_s, "failed", reason))
-
-    def _keep(self, call: Call) -> int:
-        number = next(self._numbers)
-        self._calls.put(number, call)
-        return number
+        call = Call(node, verb, given, now_s, now_s, "failed", reason)
+        self._calls.put(next(self._numbers), call)
 
     def _on_end(self, number: int, answer: Future[Any]) -> None:
         call = self._calls.get(number)
@@ -271,12 +276,7 @@ class _Span(NamedTuple):
         return self.last_begin.began_s
 
 
-def _end_of(call: Call) -> float:
-    return call.ended_s
-
-
-def _begin_of(call: Call) -> float:
-    return call.began_s
+_begin_of, _end_of = attrgetter("began_s"), attrgetter("ended_s")
 
 
 class Register(NamedTuple):

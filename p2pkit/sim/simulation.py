@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import itertools
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from heapq import heappop, heappush
 from typing import Any, TypeVar
@@ -606,8 +606,6 @@ class StreamEnd:
         stamp = hash(scheduler.now_s) & 0xFFFFFFFF
         scheduler.digest = crc32(data, scheduler.digest ^ stamp)
         for payload in (data,) if size <= self.uncut_bytes else self._cut(data):
-            if not self.is_open or node.state is DEAD:
-                return
             try:
                 decode, hear = node.decode, node.hear_stream or node.hear
                 message = decode(payload)
@@ -622,16 +620,21 @@ class StreamEnd:
             except Exception as error:  # noqa: BLE001  # a bug in one protocol
                 node.crash(error)
 
-    def _cut(self, data: bytes) -> list[bytes]:
+    def _cut(self, data: bytes) -> Iterator[bytes]:
+        """Yield the messages that are complete now, while there is who hears them."""
         self.inbox += data
         try:
-            return self.framing.split(self.inbox)
+            payloads = self.framing.split(self.inbox)
         except (FrameTooLarge, RemoteProtocolError) as error:
             self.node.counters.reject(
                 "frame too large" if isinstance(error, FrameTooLarge) else error.reason
             )
             self.close()
-            return []
+            return
+        for payload in payloads:
+            if not self.is_open or self.node.state is DEAD:
+                return
+            yield payload
 
     def close(self) -> None:
         """Close this end now, and the other when what was sent has arrived."""
@@ -664,7 +667,14 @@ class StreamEnd:
 class SimStreamNode(SimNode):
     """One node whose protocol runs on streams, in virtual time."""
 
-    __slots__ = ("_held_calls", "connecting", "framing", "hear_stream", "is_reading", "streams")
+    __slots__ = (
+        "_held_calls",
+        "connecting",
+        "framing",
+        "hear_stream",
+        "is_reading",
+        "streams",
+    )
 
     def __init__(
         self,

@@ -175,3 +175,19 @@ def test_forks_follow_the_exponential_law(delay_s, blocks):
     law = chain.fork_odds(delay_s, 600, miners=4)
 
     assert chain.fork_rate(delay_s, blocks=blocks) == approx(law, rel=0.1)
+
+
+@pytest.mark.parametrize("magic", ["fabfb5da", "dab5bffa"])
+def test_a_run_is_the_same_whether_or_not_its_streams_are_cut(monkeypatch, magic):
+    runs = []
+    for keeps_frames in (True, False):
+        monkeypatch.setattr(type(Bitcoin.framing), "keeps_frames", keeps_frames)
+        net = Regtest(magic=magic)
+        miner, *others = net.overlay(3, [(0, 1), (1, 2)])
+        stranger = net.add(miner, magic="0b110907")
+        miner.mine(20)
+        net.advance()
+        assert [one.tip().height for one in (*others, stranger)] == [20, 20, 0]
+        runs.append((net.sim.wire_digest, net.trace))
+
+    assert runs[0] == runs[1]
