@@ -9,6 +9,7 @@ the name of another host.
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterator
+from functools import partial
 from typing import Annotated, Any
 
 from msgspec import Meta
@@ -24,6 +25,10 @@ more, and the oldest is closed."""
 
 MAX_WAITING = 16
 """Messages that wait for one link to open; what comes after is let go."""
+
+TWIN_S = 1.0
+"""How long a link's second stream may outlast the first: a peer that closes both may
+have its last words on either."""
 
 
 class Hello(Message, frozen=True):
@@ -175,6 +180,14 @@ class Links:
         self._streams[peer].remove(stream)
         if not self._streams[peer]:
             del self._streams[peer]
+            self._on_down(peer)
+        else:
+            self.ctx.after(TWIN_S, partial(self._on_half, peer, self._streams[peer]))
+
+    def _on_half(self, peer: Address, streams: list[Address]) -> None:
+        """End a link that has lost one of its two streams, and messages with it."""
+        if self._streams.get(peer) is streams:
+            self.close(peer)
             self._on_down(peer)
 
     def _dial(self, peer: Address) -> None:

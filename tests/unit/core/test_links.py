@@ -125,6 +125,20 @@ def test_two_that_dial_each_other_are_one_link_and_lost_with_its_last_stream(ben
     assert bench.down == [PEER]
 
 
+def test_a_link_that_loses_one_of_its_two_streams_is_down_soon(bench):
+    timers = []
+    bench.ctx.after = lambda _, call: timers.append(call)
+    bench.links.open(PEER)
+    bench.arrive(INBOUND)
+    bench.links.on_connected(PEER)
+
+    bench.links.on_closed(INBOUND)
+    timers.pop()()
+
+    assert bench.down == [PEER]
+    assert PEER not in bench.links
+
+
 def test_a_peer_that_cannot_be_reached_is_down_once(bench):
     bench.links.open(PEER)
     bench.links.open(PEER)
