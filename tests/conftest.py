@@ -14,6 +14,8 @@ settings.register_profile("repeat", derandomize=True, deadline=None, print_blob=
 settings.register_profile("explore", max_examples=1000, deadline=None, print_blob=True)
 settings.load_profile("repeat")
 
+gc.set_threshold(20_000)  # at the usual 700, a tenth of the time goes into collecting
+
 
 def pytest_collection_finish() -> None:
     """Spare each collection of garbage the look through all that is loaded."""
