@@ -20,7 +20,7 @@ from p2pkit.core import Address, Record
 from p2pkit.core.driver import seeded
 from p2pkit.core.libraries import load
 from p2pkit.faults import Constant, Link, Plan
-from p2pkit.harness.trial import spread
+from p2pkit.harness.parallel import spread
 from p2pkit.observe.check import closest
 from p2pkit.observe.paths import operations
 from p2pkit.protocols import Kademlia

@@ -125,7 +125,7 @@ class Population:
             self._give_up(record.node, crash_error(record.node, record.event))
 
     def do_add(
-        self, seats: Iterable[tuple[str, Address, bytes | None, int]]
+        self, seats: Iterable[tuple[str, Address, bytes | None, int, int]]
     ) -> list[tuple[int, Address]]:
         """Construct nodes; return the id and the address of each."""
         return [self._add(*seat) for seat in seats]
@@ -231,7 +231,12 @@ class Population:
             self.kinds[MAIN] = Kind(traversing(protocol_class, layer), config)
 
     def _add(
-        self, name: str, listen: Address, saved: bytes | None, number: int = MAIN
+        self,
+        name: str,
+        listen: Address,
+        saved: bytes | None,
+        number: int = MAIN,
+        restarts: int = 0,
     ) -> tuple[int, Address]:
         kind = self.kinds[number]
         try:
@@ -242,6 +247,8 @@ class Population:
             raise
         except Exception as error:  # noqa: BLE001  # a bug in the protocol's class
             raise bug_error(name, error) from None
+        if restarts:
+            node.reseed(restarts)
         self.nodes[name] = node
         return node.me.id, node.me.address
 

@@ -189,7 +189,7 @@ class Seat:
         kind: int = MAIN,
     ) -> None:
         self.index, self.name, self.host, self.kind = index, name, host, kind
-        self.id = 0
+        self.id = self.restarts = 0
         self.address: Address = ("", 0)
         self._state, self._on_state = "dead", on_state
         self.disk: bytes | None = None  # what `save` returned when it last ended
@@ -335,7 +335,7 @@ class Run:
             for one in seats:
                 at[one.name] = self.fleet.machine_of(one.host).ip, at[one.name][1]
         orders = {
-            host: [(one.name, at[one.name], None, one.kind) for one in some]
+            host: [(one.name, at[one.name], None, one.kind, 0) for one in some]
             for host, some in hosts.items()
         }
         self.seats += seats
@@ -485,7 +485,8 @@ class Run:
                 call(seat.host)
             self._revived(seat)
         saved = seat.disk if keep_state else None
-        order = [(seat.name, seat.address, saved, seat.kind)]
+        seat.restarts += 1
+        order = [(seat.name, seat.address, saved, seat.kind, seat.restarts)]
         self.ask(seat.host, "add", order, timeout_s=COMMAND_S)
         seat.state = "alive"
         self.retarget()

@@ -145,7 +145,7 @@ class Node:
 
     __slots__ = (
         "_counters", "_driver", "ahead_s", "fault_rng", "held_timers", "me", "name",
-        "pace", "protocol", "received", "sent", "sockets", "state",
+        "pace", "protocol", "received", "rng", "sent", "sockets", "state",
     )  # fmt: skip
 
     def __init__(self, driver: Driver, name: str, me: Contact) -> None:
@@ -155,6 +155,7 @@ class Node:
         self.pace, self.ahead_s = 1.0, 0.0
         self.held_timers: list[NodeTimer] = []  # those that fell due in a pause
         self.sockets: tuple[Node, ...] = ()  # see `bind`
+        self.rng = seeded(driver.seed, name)  # its protocol's
         self.fault_rng: Any = Late(driver.seed, name, "faults")  # for its packets
         self._counters = Counters()
         self.sent = Tallies(self._counters.sent)
@@ -219,6 +220,13 @@ class Node:
         self.sockets += (node,)
         socket: Socket = node.protocol
         return socket
+
+    def reseed(self, restarts: int) -> None:
+        """Draw other numbers than before a restart: peers remember the old nonces.
+
+        What the protocol drew when it was constructed, such as a key, stays the same.
+        """
+        self.rng.seed(f"{self._driver.seed}/{self.name}/{restarts}")
 
     def set_pace(self, pace: float) -> None:
         """Let its clock run `pace` times as fast from now on; it does not jump."""

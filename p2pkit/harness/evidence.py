@@ -23,7 +23,8 @@ from p2pkit.cluster.nemesis import Step
 from p2pkit.cluster.processes.wire import pack, unpack
 from p2pkit.core import LabError, Protocol
 from p2pkit.core.events import canonical
-from p2pkit.harness.trial import Case, Played, Trial, spread
+from p2pkit.harness.parallel import spread
+from p2pkit.harness.trial import Case, Played, Trial
 from p2pkit.observe import Snapshot
 from p2pkit.observe.frames import Note
 from p2pkit.observe.verdict import Verdict

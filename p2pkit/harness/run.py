@@ -23,6 +23,7 @@ from p2pkit.core import (
     Sighting,
     format_address,
 )
+from p2pkit.core.context import verbs_of
 from p2pkit.faults import Partition, Plan
 from p2pkit.harness.scenario import Act, Cut, NodeAt, Scenario
 from p2pkit.harness.subject import Examined, StudentError
@@ -314,6 +315,7 @@ async def _pass(network: Network, run: Run, until: Until | None, at_s: float) ->
 # Stages: the nodes of a scenario in a driver, and all that is to happen to them.
 
 Call = Callable[[], None]
+FATES = ("kill", "stop", "pause", "resume", "start")
 
 
 class Stage:
@@ -331,6 +333,7 @@ class Stage:
     ) -> None:
         self.driver, self.run, self.protocol = driver, run, protocol
         self.scenario, self._listen = run.scenario, listen
+        self._require_possible()
         for number in range(self.scenario.nodes):
             run.nodes.append(self._add(number))
 
@@ -354,6 +357,27 @@ class Stage:
             for fate in scenario.fates
         ]
         return sorted(entries, key=lambda one: one[0])  # stable: as given, if at once
+
+    def _require_possible(self) -> None:
+        scenario, count = self.scenario, self.scenario.nodes
+        named: list[tuple[int, object]] = [(x.node, x) for x in scenario.acts]
+        named += [(x.node, x) for x in scenario.fates]
+        named += [(n, x) for x in scenario.cuts for group in x.groups for n in group]
+        named += [(n, f"the link {x}") for x in scenario.links or () for n in x]
+        for node, where in named:
+            if node not in range(-count, count):
+                reason = f"there is no node {node!r} for {where}: use 0 to {count - 1}"
+                raise LabError(reason)
+        for fate in scenario.fates:
+            if fate.what not in FATES:
+                reason = f"nobody can {fate.what!r} a node: say {', '.join(FATES)}"
+                raise LabError(reason)
+        for act in scenario.acts:
+            kind = scenario.others.get(act.node, self.protocol)
+            if not issubclass(kind, Examined) and not hasattr(kind, act.verb):
+                verbs = ", ".join(verbs_of(kind))
+                reason = f"{kind.__name__} has no verb {act.verb!r}; it has {verbs}"
+                raise LabError(reason)
 
     def _add(self, number: int) -> Any:
         name = self.scenario.name(number)

@@ -12,34 +12,27 @@ from __future__ import annotations
 
 import gc
 import os
-import signal
-import sys
 import warnings
 from ast import literal_eval
 from bisect import bisect
-from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
-from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
+from concurrent.futures import Future
 from contextlib import suppress
 from copy import copy
 from dataclasses import replace
-from functools import lru_cache, partial
+from functools import partial
 from itertools import accumulate, count, islice, permutations
 from math import inf
-from multiprocessing import get_context
-from multiprocessing.connection import Connection
 from operator import attrgetter
 from statistics import fmean, median
-from threading import Thread
 from time import monotonic
-from types import ModuleType
 from typing import Any, NamedTuple, Self, TypeVar
 
 import msgspec
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.nemesis import Chaos, Step
-from p2pkit.cluster.processes.wire import carry, pack, unpack
+from p2pkit.cluster.processes.wire import carry
 from p2pkit.cluster.run import require_verb
 from p2pkit.core import (
     Address,
@@ -58,6 +51,7 @@ from p2pkit.core.driver import patient_collector, seeded
 from p2pkit.faults import Link
 from p2pkit.faults.link import LONGEST_S, Pareto
 from p2pkit.harness.fates import Book, Booked, Odd
+from p2pkit.harness.parallel import spread
 from p2pkit.harness.verdict import Rate, try_often
 from p2pkit.observe import Snapshot, Trace
 from p2pkit.observe.frames import Flight
@@ -77,7 +71,10 @@ SWAPS = 5
 """Other orders of the nodes that are tried: all that three have."""
 
 BATCH = 16
-"""Seeds that another process is handed at a time, at most."""
+"""Seeds that are tried before it is looked whether one has failed."""
+
+PART_S = 0.1
+"""Seconds of work that a process is handed at a time."""
 
 ALONE_S = 2.0
 """Seconds of work that are not worth starting other processes."""
@@ -85,7 +82,6 @@ ALONE_S = 2.0
 NEAR = 0.1
 """Share by which virtual time and sockets may differ and still agree."""
 
-C = TypeVar("C")
 T = TypeVar("T")
 
 
@@ -422,11 +418,8 @@ class Trial:
             clients = list(self._clients(cluster, case)) if is_new else []
             flights = self._pass(cluster, watched)
             overlay = cluster.snapshot() if watched else None
-            verdicts = [
-                _no_crash(cluster),
-                *guard.verdicts(),
-                *(_judge(claim, cluster) for claim in self.claims),
-            ]
+            verdicts = [*guard.verdicts(), *(_judge(x, cluster) for x in self.claims)]
+            verdicts.insert(0, _no_crash(cluster))  # last, for claims call nodes too
             names = {one.address: one.name for one in cluster.run.seats}
             counters = cluster.counters
         steps = [*case.steps, *(step for one in clients for step in one.steps)]
@@ -511,7 +504,7 @@ class Trial:
             part = seeds[done : done + (BATCH if stops else 1)]
             yield self._try(part)
             done += len(part)
-        size = min(BATCH, max(1, done // 4))
+        size = max(1, int(done * PART_S / max(monotonic() - began_s, PART_S)))
         parts = [seeds[at : at + size] for at in range(done, len(seeds), size)]
         if parts:
             shared = spread(self._try, parts, most, here_too=True)
@@ -558,7 +551,7 @@ class Trial:
         if found.failed:
             raise Broken(self, found, self.shrink(self.play(found.failed[0])))
         if found.is_cut_short:
-            raise KeyboardInterrupt
+            raise KeyboardInterrupt(repr(found))
         if len(found.unknown) == len(found.tried):
             reason = f"{found!r}: do clients call what the claims are about?"
             raise AssertionError(reason)
@@ -650,70 +643,6 @@ class Seeds(NamedTuple):
         if self.unknown:
             return f"none of {tried} fails, and {len(self.unknown):,} show nothing"
         return f"all of {tried} hold every claim"
-
-
-# Many runs: on all processors, in processes of their own.
-
-
-def spread(
-    run: Callable[[C], T],
-    cases: Sequence[C],
-    most: int | None = None,
-    *,
-    here_too: bool = False,
-) -> Iterator[tuple[int, T]]:
-    """Yield the place of each case, and what a run gives for it, as they end.
-
-    At most so many are done at a time; as many as there are processors if not given.
-    With `here_too`, this process is one of them, and works while the others start.
-    `run` and `cases` may come from a notebook's cell.
-    """
-    context = get_context("spawn")  # whoever asks may have threads
-    need, asker = context.Pipe(duplex=False)
-    others = max(1, min(most or os.cpu_count() or 1, len(cases)) - here_too)
-    pool = ProcessPoolExecutor(others, context, _help, (need,))
-    work, main = pack(run), sys.modules["__main__"]
-    left, given = deque(enumerate(cases)), dict[Future[bytes], int]()
-    try:
-        while left or given:
-            # They need no script of ours, which would do all cases in each of them.
-            sys.modules["__main__"] = ModuleType("__main__")
-            try:
-                while left and len(given) < min(3 * others, others + len(left) // 2):
-                    place, case = left.popleft()
-                    given[pool.submit(_do, work, pack(case))] = place
-            finally:
-                sys.modules["__main__"] = main
-            if here_too and left:
-                place, case = left.popleft()
-                yield place, run(case)
-            else:
-                wait(given, return_when=FIRST_COMPLETED)
-            for one in [one for one in given if one.done()]:
-                yield given.pop(one), unpack(one.result())
-    finally:
-        asker.close()
-        need.close()
-        pool.shutdown(cancel_futures=True)
-
-
-def _help(need: Connection) -> None:
-    """Let Ctrl-C be the asker's, and end when it needs no help, however it ends."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
-
-    def follow() -> None:
-        need.poll(None)
-        os._exit(1)
-
-    Thread(target=follow, daemon=True).start()
-
-
-_load = lru_cache(maxsize=1)(unpack)
-
-
-@patient_collector()
-def _do(work: bytes, case: bytes) -> bytes:
-    return pack(_load(work)(unpack(case)))
 
 
 def _no_crash(cluster: Cluster) -> Verdict:

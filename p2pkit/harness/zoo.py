@@ -521,7 +521,7 @@ WHOLE = {
     ),
     "gnutella": Trial(
         kit.Gnutella,
-        {"share": lambda rng: _some(rng).hex()},
+        {"share": lambda rng: _some(rng).hex(), "search": lambda _: "last"},
         [_finds],
         nodes=6,
         rate_hz=1.0,
@@ -673,7 +673,6 @@ WHOLE = {
 }
 WHOLE["direct"] = WHOLE["floodsub"].of(kit.Direct, topology="complete")
 WHOLE["direct"].link = _STEADY  # nobody makes up for a subscription that comes late
-WHOLE["direct"].chaos = Chaos(kill=3, at_once=2, lasts_s=9.0)  # or is lost in a cut
 WHOLE["gossipsub"] = WHOLE["floodsub"].of(kit.Gossipsub, d=1, d_low=1, d_high=2)
 WHOLE["supernodes"] = WHOLE["gnutella"].of(kit.Supernodes, topology=None, degree=3)
 WHOLE["supernodes"].chaos = Chaos(kill=3, lasts_s=9.0)  # halves of a cut may stay apart

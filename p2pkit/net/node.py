@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Literal, Protocol
 import msgspec
 
 from p2pkit.core import Address, Contact, Event, Node, TransportError, format_address
-from p2pkit.core.driver import RECEIVE_BUFFER_BYTES, NodeTimer, Socket, seeded
+from p2pkit.core.driver import RECEIVE_BUFFER_BYTES, NodeTimer, Socket
 from p2pkit.faults import Packet, Verdict
 
 if TYPE_CHECKING:
@@ -106,7 +106,7 @@ class NetContext:
 
     def __init__(self, node: NetNode) -> None:
         self.me = node.me
-        self.rng = seeded(node.network.seed, node.name)
+        self.rng = node.rng
         self._network = node.network
         self._node = node
 

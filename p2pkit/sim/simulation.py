@@ -44,7 +44,6 @@ from p2pkit.core.driver import (
     Tallies,
     framing_of,
     patient_collector,
-    seeded,
 )
 from p2pkit.faults import Constant, Link, Packet, Plan, flip_one_bit
 
@@ -514,7 +513,7 @@ class SimContext:
 
     def __init__(self, node: SimNode, encode: Callable[[Any], bytes]) -> None:
         self.me = node.me
-        self.rng = seeded(node.sim.seed, node.name)
+        self.rng = node.rng
         self._address = node.me.address
         self._encode = encode
         self._faults = node.sim.faults

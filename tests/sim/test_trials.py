@@ -9,8 +9,22 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from benchmarks import seeds
+from p2pkit import Cluster
 from p2pkit.core import LabError, P2PError
-from p2pkit.harness import Call, Chaos, Register, Step, Trial, evidence, linearizable
+from p2pkit.harness import (
+    Act,
+    Call,
+    Chaos,
+    Cut,
+    Fate,
+    Register,
+    Scenario,
+    Step,
+    Trial,
+    evidence,
+    linearizable,
+    play,
+)
 from p2pkit.harness.trial import Both
 from p2pkit.observe.verdict import Verdict
 from p2pkit.protocols import Kademlia
@@ -325,3 +339,52 @@ def test_runs_side_by_side_tell_their_hops():
     rows = {name: both for name, *both in Both(few, many).rows()}
 
     assert 1 == rows["lookup: mean hops"][0] < rows["lookup: mean hops"][1]
+
+
+class Gambler(Quorum):
+    def __init__(self, ctx, config):
+        super().__init__(ctx, config)
+        self.key = ctx.rng.random()
+
+    def draw(self):
+        return self.key, self.ctx.rng.random()
+
+    def doom(self):
+        self.ctx.after(0.1, lambda: 1 / 0)
+
+
+def test_a_crash_while_a_claim_is_judged_fails_the_seed():
+    def calls_once_more(cluster):
+        cluster[0].doom()
+        cluster.advance(1)
+
+    played = trial(Gambler, [calls_once_more]).play(0)
+
+    assert [one.claim for one in played.wrong] == ["no node crashes"]
+
+
+def test_a_restarted_node_keeps_its_key_and_repeats_no_nonce():
+    drawn = []
+    with Cluster(Gambler, 3, carrier="virtual", seed=1) as cluster:
+        for _ in range(3):
+            drawn.append(cluster[0].draw())
+            cluster.restart(0)
+
+    keys, nonces = map(set, zip(*drawn, strict=True))
+    assert (len(keys), len(nonces)) == (1, 3)
+
+
+@pytest.mark.parametrize(
+    ("wrong", "said"),
+    [
+        ({"acts": (Act(1.0, 3, "read"),)}, "no node 3 for Act"),
+        ({"acts": (Act(1.0, 0, "raed"),)}, "no verb 'raed'; it has .*read"),
+        ({"fates": (Fate(1.0, 7, "kill"),)}, "no node 7 for Fate"),
+        ({"fates": (Fate(1.0, 0, "burn"),)}, "nobody can 'burn'"),
+        ({"cuts": (Cut(1.0, 2.0, ((0,), (4,))),)}, "no node 4 for Cut"),
+        ({"links": [(0, 5)]}, "no node 5 for the link"),
+    ],
+)
+def test_a_scenario_that_cannot_be_played_is_refused_in_a_sentence(wrong, said):
+    with pytest.raises(LabError, match=said):
+        play(Quorum, Scenario(3, 1, Quorum.Config(), **wrong))
