@@ -40,7 +40,7 @@ from p2pkit.core import (
     format_address,
     parse_address,
 )
-from p2pkit.core.context import verbs_of
+from p2pkit.core.context import is_verb, verbs_of
 
 if TYPE_CHECKING:
     from p2pkit.net.node import NetNode
@@ -385,7 +385,8 @@ async def _call(
             joined = node.protocol.bootstrap(list(plan.bootstrap))
             await network.run(joined, timeout_s)
             _require_neighbors(node.protocol, plan)
-        sync = getattr(node.protocol, "sync", None)  # its verbs act on a local replica
+        # With this verb, the others act on a local replica.
+        sync = node.protocol.sync if is_verb(plan.protocol_class, "sync") else None
         if sync:
             await network.run(sync(), timeout_s)
         began = getattr(node.protocol, verb)(*args)

@@ -7,7 +7,7 @@ from p2pkit.cli.node import NodePlan, example_of, invitation, run_call
 from p2pkit.protocols import PROTOCOLS
 from tests.sizes import large
 
-SOME = ("kademlia", "gnutella", "rumor")
+SOME = ("kademlia", "gnutella", "rumor", "swim")
 """One a carrier, and one whose verb needs another's answer."""
 
 
