@@ -30,8 +30,8 @@ from p2pkit.protocols.anti_entropy.messages import (
 from p2pkit.protocols.anti_entropy.store import MICROSECONDS, Store, latest, merge_of
 from p2pkit.protocols.fixed_view import Rounds
 
-ASKED = 2
-"""Peers called last, whose digests are still heard."""
+ASKED = 8
+"""Peers called last, whose digests are still heard: an answer may take some rounds."""
 
 
 class AntiEntropy(Rounds):
