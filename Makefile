@@ -28,7 +28,7 @@ LABS := $(wildcard labs/*.ipynb)
 SOLVED_LABS := $(wildcard labs/source/*/*.ipynb)
 NBVAL := -n 3 --dist loadfile --nbval-lax --nbval-current-env --nbval-cell-timeout=120 --timeout=240
 
-.PHONY: help env lab nbgrader test thorough quick lint types house fmt notebooks browser docs bench clean
+.PHONY: help env lab nbgrader test test-computing test-waiting thorough quick lint types house fmt notebooks browser docs bench clean
 
 help:
 	@echo "make lab        JupyterLab on lectures and labs (ARGS=--no-browser is passed on)"
@@ -73,11 +73,18 @@ $(VENV)/.nbgrader: $(VENV)/.dev
 lab: env
 	$(BIN)/p2pkit lab $(ARGS)
 
-test: lint
-	$(BIN)/pytest -n 2 --dist worksteal $(LAB_TESTS) $(PARALLEL_TESTS)
+test: env
+	$(MAKE) --no-print-directory -j 2 test-computing test-waiting
 	$(BIN)/pytest -n 3 --dist loadfile $(SOCKET_TESTS)
 	$(BIN)/pytest $(ALONE_TESTS)
 	$(BIN)/pytest $(NBVAL) $(filter-out $(LARGE_NOTEBOOKS),$(NOTEBOOKS)) $(LABS)
+
+# What only computes fills the time in which labs and commands wait for their processes.
+test-computing: lint
+	$(BIN)/pytest -q tests/sim
+
+test-waiting: env
+	$(BIN)/pytest -n 2 --dist worksteal $(LAB_TESTS) $(filter-out tests/sim,$(PARALLEL_TESTS))
 
 thorough: nbgrader
 	$(BIN)/pytest -m thorough -n 2 --dist worksteal $(PARALLEL_TESTS)
@@ -92,7 +99,7 @@ quick: env
 lint: env
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check
-	$(MAKE) --no-print-directory -j 2 types house
+	$(MAKE) --no-print-directory types house
 
 types: env
 	$(BIN)/mypy
