@@ -232,6 +232,14 @@ def _plays(run: Any) -> Verdict:
     )
 
 
+def _forgets(run: Any) -> Verdict:
+    """Whether the viewer that fell silent in the show has lost its places."""
+    run.advance(15)
+    alive = [one for one in run.snapshot().nodes if one.state == "alive"]
+    found = {one.name: [edge.to.address for edge in one.edges] for one in alive}
+    return _each("who hangs is let go", found, lambda one: run[2].address not in one)
+
+
 PUBLISHER = bytes(32)
 
 
@@ -623,7 +631,7 @@ WHOLE = {
     "stream": Trial(
         kit.Stream,
         {"inspect": None},
-        [_plays],
+        [_plays, _forgets],
         nodes=5,
         rate_hz=0.5,
         lasts_s=4.0,
@@ -805,11 +813,11 @@ BUGS: dict[str, dict[str, TakeOut]] = {
         "repairs": {"repair_at": 0},
     },
     "stream": {
-        "asks around near a deadline": _off("spreading.playback.is_late"),
         "shows what it has": _off("spreading._send_maps"),
         "waits for a late segment": _off("spreading.playback._is_overdue", bool),
     },
     "stream-trees": {
+        "asks around near a deadline": _off("spreading.playback.is_late"),
         "notices a silent parent": _off("spreading._drop_silent"),
     },
     "supernodes": {

@@ -10,7 +10,7 @@ from p2pkit.classroom.delivery.crowd import Crowd
 from p2pkit.core import LocalProtocolError
 from p2pkit.core.libraries import public_key
 from p2pkit.faults import Constant, Link, Partition
-from p2pkit.harness.zoo import WHOLE
+from p2pkit.harness.zoo import WHOLE, without
 from p2pkit.protocols import Stream, StreamConfig
 from p2pkit.protocols.streaming import Buffered, ChunkRefused, Skipped
 from p2pkit.protocols.streaming.messages import Announce, Chunk, Pull
@@ -137,11 +137,12 @@ def test_a_viewer_far_from_its_only_neighbor_keeps_up(way):
     assert send(crowd, source, 10) == played
 
 
-@pytest.mark.parametrize(
-    ("trial", "seed"), [("stream", 31), ("stream", 89), ("stream-trees", 451)]
-)
+@pytest.mark.parametrize(("trial", "seed"), [("stream", 548), ("stream-trees", 129)])
 def test_hold_ups_in_a_row_do_not_cost_the_show(trial, seed):
+    waiting = without("stream-trees", "asks around near a deadline").protocol
+
     assert WHOLE[trial].play(seed).holds
+    assert not WHOLE[trial].of(waiting).play(seed).holds
 
 
 @ways
