@@ -1,7 +1,7 @@
 """What Kademlia costs in virtual time, from 100 to 100,000 nodes side by side.
 
-Run as ``python -m benchmarks.scale``; ``--nodes 100 1000 10000 100000`` takes more
-than half an hour. Each size has a process of its own; times are processor time.
+Run as ``python -m benchmarks.scale``; ``--nodes 100 1000 10000 100000`` takes a
+quarter of an hour. Each size has a process of its own; times are processor time.
 Gets are made one after the other, and each pays for the upkeep that all nodes do
 while it is on its way: `messages_a_get` counts that too.
 """
@@ -75,7 +75,9 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--nodes", type=int, nargs="+", default=[100, 1000, 10_000])
     parser.add_argument("--look-around-s", type=float, default=argparse.SUPPRESS)
-    parser.add_argument("--quick-join", action="store_true")
+    parser.add_argument(
+        "--quick-join", action=argparse.BooleanOptionalAction, default=argparse.SUPPRESS
+    )
     settings = vars(parser.parse_args())
     found = {}
     for nodes in settings.pop("nodes"):
