@@ -195,7 +195,7 @@ def _speed(kind: type[Any]) -> tuple[float, float, int]:
         pairs = zip(found, wanted, strict=True)
         right = sum(getattr(got, "id", None) == want for got, want in pairs)
     row = {"start_s": round(start_s, 2), "lookups_hz": round(10_000 / took_s)}
-    line({"bench": "chord_speed", "protocol": kind.__name__, **row, "right": right})
+    line({"bench": "chord_speed", "protocol": kind.__name__, **row})
     return start_s, 10_000 / took_s, right
 
 
