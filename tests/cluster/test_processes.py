@@ -160,6 +160,31 @@ def test_calls_to_a_host_that_dies_end_at_once(each_alone: Cluster) -> None:
         each_alone.run.result(waiting, "never", 5)
 
 
+def test_a_call_names_the_cause_whenever_it_meets_the_dead_host(each_alone) -> None:
+    carrier = each_alone.run.carrier
+    hosts = hosts_of()
+    supervisor = hosts[0].parent()
+    supervisor.suspend()  # so the connections end, and nobody tells why
+    try:
+        for one in hosts:
+            one.kill()
+        until(lambda: gone(hosts), 5)
+        untold = []
+        until(
+            lambda: (
+                untold.append(carrier.begin(1, "flush")) or carrier._controller._cut_off
+            ),
+            5,
+        )
+    finally:
+        supervisor.resume()
+    until(lambda: not carrier.is_up(1), 5)
+
+    for call in (*untold, carrier.begin(1, "flush")):
+        with pytest.raises(ControlLost, match=r"host process 1 is gone.*SIGKILL"):
+            call.result(5)
+
+
 def test_a_node_with_a_process_of_its_own_dies_and_stops_with_it(
     each_alone: Cluster,
 ) -> None:

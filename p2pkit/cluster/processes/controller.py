@@ -33,7 +33,7 @@ from p2pkit.cluster.processes.wire import (
 from p2pkit.core import ClusterError, ControlLost, SpawnFailed
 
 LOOK_MS = 250
-"""How often the deaths of hosts are asked for where nothing tells of them."""
+"""How often to look for what nothing tells of: some deaths, a connection come back."""
 
 TOLD = ("records", "news", "printed", "notes")
 """What hosts tell unasked."""
@@ -49,7 +49,9 @@ class HostLink:
         self.number, self.generation, self.ready = number, generation, ready
         self.identity = f"{number}.{generation}".encode()
         self.pending: dict[int, Future[Any]] = {}
+        self.unsent: deque[bytes] = deque()
         self.up = False
+        self.why_down = "it has not started"
 
 
 class Controller:
@@ -73,6 +75,7 @@ class Controller:
         self._folder, self._on_told, self._on_gone = folder, on_told, on_gone
         self.fleet = launcher if isinstance(launcher, Fleet) else None
         self._links: dict[int, HostLink] = {}
+        self._cut_off: set[HostLink] = set()  # those with commands unsent
         self._calls = itertools.count(1)
         self._todo: deque[Callable[[], None]] = deque()
         self._wake, self._woken = socket.socketpair()
@@ -154,10 +157,13 @@ class Controller:
             poller.register(one, zmq.POLLIN)
         try:
             while not self._closing:
-                for one, _ in poller.poll(LOOK_MS if ear is None else None):
+                must_look = ear is None or self._cut_off
+                for one, _ in poller.poll(LOOK_MS if must_look else None):
                     handlers[one]()
                 if ear is None:
                     self._on_deaths()
+                for link in list(self._cut_off):
+                    self._send(link)
                 while self._todo:
                     self._todo.popleft()()
         finally:
@@ -189,17 +195,27 @@ class Controller:
     def _give(self, host: int, call: int, data: bytes, future: Future[Any]) -> None:
         link = self._links[host]
         if not link.up:
-            future.set_exception(_lost(host, "it has ended"))
+            future.set_exception(_lost(host, link.why_down))
         elif len(link.pending) >= MAX_IN_FLIGHT:
             reason = f"{MAX_IN_FLIGHT:,} calls wait for host {host} already"
             future.set_exception(ClusterError(reason))
         else:
             link.pending[call] = future
-            try:
-                self._router.send_multipart([link.identity, data], zmq.NOBLOCK)
-            except zmq.ZMQError as error:
-                del link.pending[call]
-                future.set_exception(_lost(host, str(error)))
+            link.unsent.append(data)
+            self._send(link)
+
+    def _send(self, link: HostLink) -> None:
+        # A connection ends before its host's death is told, with the cause. A host that
+        # lives connects again or ends itself, so what is kept does not wait for long.
+        try:
+            while link.unsent:
+                frames = [link.identity, link.unsent[0]]
+                self._router.send_multipart(frames, zmq.NOBLOCK)
+                link.unsent.popleft()
+        except zmq.ZMQError:
+            self._cut_off.add(link)
+        else:
+            self._cut_off.discard(link)
 
     def _on_router(self) -> None:
         # A bounded number at a time, so that deaths and new calls get their turn.
@@ -246,7 +262,8 @@ class Controller:
 
     def _bury(self, number: int, why: str) -> None:
         link = self._links[number]
-        link.up = False
+        link.up, link.why_down = False, why
+        link.unsent.clear()
         if self.fleet is not None:  # on a machine that is only silent it still runs
             with suppress(zmq.ZMQError):
                 order = [link.identity, pack((0, "exit", ()))]
