@@ -386,6 +386,17 @@ def test_hosts_stay_free_of_heavy_packages(each_alone: Cluster) -> None:
     assert not loaded & {"networkx", "numpy", "pandas", "scapy", "IPython", "pytest"}
 
 
+def test_who_only_runs_a_cluster_loads_no_heavy_package() -> None:
+    code = (
+        "import sys, p2pkit.protocols as kit; from p2pkit import Cluster; "
+        "Cluster(kit.Kademlia, 2, 1).wait_ready().close(); print(*sys.modules)"
+    )
+
+    loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()
+
+    assert not {*loaded} & {"networkx", "numpy", "pandas", "scapy", "IPython"}
+
+
 def test_a_run_folder_tells_how_to_repeat_the_run(tmp_path: Path) -> None:
     with Cluster(Pinger, nodes=2, seed=7, run_folder=tmp_path / "run") as cluster:
         cluster[0].note("kept")

@@ -34,7 +34,6 @@ from p2pkit.observe.capture.packets import Note, Packets, claimed, require_place
 from p2pkit.observe.capture.recording import Recording, Report
 from p2pkit.observe.capture.ring import Interface, interface_at
 from p2pkit.observe.capture.tap import TapReport
-from p2pkit.observe.capture.tapped import merge
 
 if TYPE_CHECKING:
     from p2pkit.cluster.machines.fleet import Fleet
@@ -419,6 +418,8 @@ class TapSource:
     def finish(self, names: Names) -> Report:
         """Make packets of the notes, and return what became of them."""
         files = sorted(Path(self._folder.name).glob("*.tap"))
+        from p2pkit.observe.capture.tapped import merge  # loads numpy
+
         census, trouble = merge(files, self._wanted.path, names)
         self.close()
         unsaved = sum(one.unsaved for one in self._reports)

@@ -21,7 +21,6 @@ from p2pkit.core import Address, CaptureError
 from p2pkit.net.node import refuse_if_switched_off
 from p2pkit.observe.capture import pcapng
 from p2pkit.observe.capture.census import Flows, Names
-from p2pkit.observe.capture.files import read_records
 from p2pkit.observe.capture.recording import Report, finish
 
 START_S = 10.0
@@ -161,6 +160,8 @@ class DumpcapRecording:
         return "dumpcap ended, or wrote nothing more"
 
     def _convert(self, flows: Flows) -> None:
+        from p2pkit.observe.capture.files import read_records  # loads numpy
+
         records = read_records(self._raw)
         times = records.at_ns
         with self._path.open("ab") as file:
