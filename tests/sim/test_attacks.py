@@ -11,7 +11,7 @@ from tests.sizes import large
 
 VALUE = b"forbidden"
 KEY = Item(encode_value(VALUE)).target
-SEEDS = (7, 8, 9)
+SEEDS = pytest.mark.parametrize("seed", [7, large(8), large(9)])
 HARDENED = {"bep42": "enforce", "max_per_net": 1, "paths": 3}
 
 
@@ -41,19 +41,19 @@ def contamination(cluster):
 
 
 @pytest.mark.parametrize("k", [8, large(20)])
-def test_with_defenses_off_k_sybils_take_every_place_and_every_read(k):
-    for seed in SEEDS:
-        with attacked(seed, count=2 * k, k=k) as cluster:
-            assert contamination(cluster) == 1.0
-            assert reads(cluster) == 0.0
+@SEEDS
+def test_with_defenses_off_k_sybils_take_every_place_and_every_read(k, seed):
+    with attacked(seed, count=2 * k, k=k) as cluster:
+        assert contamination(cluster) == 1.0
+        assert reads(cluster) == 0.0
 
 
 @pytest.mark.parametrize("switch", [{"max_per_net": 1}, HARDENED])
-def test_with_one_place_a_net_one_machine_takes_one_place_and_no_read(switch):
-    for seed in SEEDS:
-        with attacked(seed, count=64, **switch) as cluster:
-            assert contamination(cluster) <= 1 / 8
-            assert reads(cluster) == 1.0
+@SEEDS
+def test_with_one_place_a_net_one_machine_takes_one_place_and_no_read(switch, seed):
+    with attacked(seed, count=64, **switch) as cluster:
+        assert contamination(cluster) <= 1 / 8
+        assert reads(cluster) == 1.0
 
 
 def test_with_as_many_nets_as_places_the_rule_of_one_a_net_is_worth_nothing():
@@ -78,11 +78,11 @@ def test_under_bep_42_every_address_is_worth_eight_honest_nodes_and_no_more(
     assert sum(shares) / len(shares) == pytest.approx(expected, abs=0.15)
 
 
-def test_ids_bound_to_addresses_keep_the_many_nets_of_an_attacker_from_all_places():
-    for seed in SEEDS:
-        with attacked(seed, count=16, machines=16, **HARDENED) as cluster:
-            assert contamination(cluster) < 1.0
-            assert reads(cluster) >= 0.95
+@SEEDS
+def test_ids_bound_to_addresses_keep_the_many_nets_of_an_attacker_from_all_places(seed):
+    with attacked(seed, count=16, machines=16, **HARDENED) as cluster:
+        assert contamination(cluster) < 1.0
+        assert reads(cluster) >= 0.95
 
 
 def test_attackers_that_leave_are_forgotten_and_the_next_put_is_read():

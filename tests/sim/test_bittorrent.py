@@ -18,7 +18,7 @@ from p2pkit.sim import Simulation
 from tests.sizes import large
 
 CONTENT = random.Random(7).randbytes(1_000_000)
-SEEDS = (1, 2, 3)
+SEEDS = pytest.mark.parametrize("seeds", [[1], large([1, 2, 3])])
 
 
 def test_all_get_the_file_by_a_link_and_the_same_seed_is_the_same_run() -> None:
@@ -46,12 +46,13 @@ def test_a_swarm_is_near_its_bound_and_far_below_a_server_alone() -> None:
     assert max(swarm.times_s) < 1.5 * swarm.bound_s < alone_s / 10
 
 
-def test_rarest_first_is_sooner_done_than_random_and_that_than_in_order() -> None:
+@SEEDS
+def test_rarest_first_is_sooner_done_than_random_and_that_than_in_order(seeds) -> None:
     last_s, interest = {}, {}
     for picking in ("rarest-first", "random", "in-order"):
         runs = [
             spread(leechers=10, size=2_500_000, picking=picking, seed=seed)
-            for seed in SEEDS
+            for seed in seeds
         ]
         last_s[picking] = mean(max(one.times_s) for one in runs)
         interest[picking] = mean(one.interest for one in runs)
@@ -123,7 +124,8 @@ def test_twenty_peers_have_equal_shares_of_one_slot() -> None:
     assert max(served.values()) <= 1.25 * min(served.values())
 
 
-def test_tit_for_tat_makes_free_riders_wait_and_generosity_does_not() -> None:
+@SEEDS
+def test_tit_for_tat_makes_free_riders_wait_and_generosity_does_not(seeds) -> None:
     slower = {}
     for choking in ("tit-for-tat", "generous"):
         times_s = [
@@ -131,7 +133,7 @@ def test_tit_for_tat_makes_free_riders_wait_and_generosity_does_not() -> None:
                 leechers=12, free_riders=4, upload=50_000, server=150_000,
                 choking=choking, seed=seed,
             ).times_s
-            for seed in SEEDS
+            for seed in seeds
         ]  # fmt: skip
         givers, riders = (mean(x for one in times_s for x in one[part])
                           for part in (slice(8), slice(8, None)))  # fmt: skip

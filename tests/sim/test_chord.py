@@ -28,7 +28,7 @@ def test_a_ring_of_any_size_is_right_in_every_table(n, lookup):
     assert ring.rejected() == {}
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", [0, *map(large, range(1, 5))])
 def test_eight_that_join_at_once_and_a_third_that_dies_leave_one_ring(seed):
     ring = ChordRing(24, seed=seed)
     ring.settle()
@@ -180,7 +180,7 @@ def test_one_crash_cuts_the_naive_ring_for_good_and_not_ours():
     [
         (8, 2.5, 60, 100),
         (64, 3.9, 4, 300),
-        (256, 4.8, 4, 300),
+        large(256, 4.8, 4, 300),
         large(1024, 5.8, 4, 300),
     ],
 )
@@ -232,13 +232,15 @@ def test_lookups_survive_half_of_all_nodes_dying_at_once(dead, path, timeouts):
     assert all(row["right"] == 1 for row in rows)
 
 
-def test_load_is_as_uneven_as_the_table_says():
-    facts = {1: (4.6, 0.01), 5: (2.3, 0.25), 20: (1.65, 0.51)}
-    for virtual_nodes, (p99, p1) in facts.items():
-        found = experiments.load(10_000, 500_000, 1, virtual_nodes)
+@pytest.mark.parametrize(
+    ("virtual_nodes", "p99", "p1"),
+    [large(1, 4.6, 0.01), (5, 2.3, 0.25), large(20, 1.65, 0.51)],
+)
+def test_load_is_as_uneven_as_the_table_says(virtual_nodes, p99, p1):
+    found = experiments.load(10_000, 500_000, 1, virtual_nodes)
 
-        assert found["p99"] == pytest.approx(p99, rel=0.1)
-        assert found["p1"] == pytest.approx(p1, rel=0.15, abs=0.02)
+    assert found["p99"] == pytest.approx(p99, rel=0.1)
+    assert found["p1"] == pytest.approx(p1, rel=0.15, abs=0.02)
 
 
 def test_without_copies_as_many_keys_are_lost_as_nodes():

@@ -22,7 +22,8 @@ from tests.sizes import large
 @pytest.mark.parametrize(
     ("layout", "events", "at_once"),
     [
-        ("SSSN", 2, 2),  # a join and its end, while any two repair
+        ("SSSN", 2, 1),  # a join and its end
+        large("SSSN", 2, 2),  # while any two repair
         ("SSSF", 1, 3),
         large("SSSFN", 3, 1),  # five places, and all that can happen to them
         large("SSFSN", 2, 1),
@@ -83,8 +84,11 @@ def test_what_was_not_seen_is_not_called_in_order():
     assert "not all there are" in str(seen)
 
 
-def test_the_same_question_has_the_same_answer():
-    first, second = (explore(Chord, "SSN", 1, successors=2) for _ in range(2))
+@pytest.mark.parametrize(("layout", "at_once"), [("SSSF", 1), large("SSN", 2)])
+def test_the_same_question_has_the_same_answer(layout, at_once):
+    first, second = (
+        explore(Chord, layout, 1, at_once=at_once, successors=2) for _ in range(2)
+    )
 
     assert first == second
 

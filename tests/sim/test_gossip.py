@@ -116,8 +116,14 @@ def test_push_sum_finds_the_mean_at_every_node():
     assert after < 1e-9
 
 
-@pytest.mark.parametrize("merge", ["last-writer", "versions"])
-@pytest.mark.parametrize("mode", ["push", "pull", "push-pull"])
+@pytest.mark.parametrize(
+    ("mode", "merge"),
+    [
+        ("push", "last-writer"), large("push", "versions"),
+        large("pull", "last-writer"), ("pull", "versions"),
+        large("push-pull", "last-writer"), ("push-pull", "versions"),
+    ],
+)  # fmt: skip
 def test_a_partition_heals_and_leaves_no_difference(mode, merge):
     world = World(AntiEntropy, 32, 7, mode=mode, merge=merge)
     places = [node.me.address for node in world.nodes]

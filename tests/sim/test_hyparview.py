@@ -206,7 +206,7 @@ def halved(seed, **settings):
     return network
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", [1, large(2), large(3)])
 def test_a_partition_heals(seed):
     network = halved(seed)
 

@@ -52,7 +52,7 @@ def test_lookups_are_exact_and_hops_requests_and_tables_those_of_the_yardstick(
     assert statistics.mean(overlay.sizes()) == pytest.approx(size, rel=0.1)
 
 
-@pytest.mark.parametrize(("loss", "least"), [(0.1, 0.99), (0.3, 0.95)])
+@pytest.mark.parametrize(("loss", "least"), [large(0.1, 0.99), (0.3, 0.95)])
 def test_with_loss_almost_every_lookup_is_exact(loss, least):
     overlay = Overlay(100)
     overlay.faults.link = Link(latency=Constant(0.01), loss=loss)

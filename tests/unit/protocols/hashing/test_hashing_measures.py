@@ -74,15 +74,17 @@ def test_shares_of_a_ring_spread_as_one_over_the_root_of_its_points(nodes):
         assert row["exact"] == pytest.approx(row["theory"], rel=0.01)
 
 
-def test_a_thousand_points_leave_three_percent():
-    (row,) = ring_balance(100, [1000], seeds=range(6))
+@pytest.mark.parametrize("rings", [2, large(6)])
+def test_a_thousand_points_leave_three_percent(rings):
+    (row,) = ring_balance(100, [1000], seeds=range(rings))
 
     assert row["std"] == pytest.approx(0.0315, rel=0.10)
 
 
-def test_ninety_nine_percent_of_shares_lie_where_the_beta_distribution_says():
+@pytest.mark.parametrize("points", [(1, 10), large((100,))])
+def test_ninety_nine_percent_of_shares_lie_where_the_beta_distribution_says(points):
     scipy_stats = pytest.importorskip("scipy.stats")
-    for row in ring_balance(1000, (1, 10, 100), seeds=range(3)):
+    for row in ring_balance(1000, points, seeds=range(3)):
         v = row["points"]
         low, high = scipy_stats.beta.ppf([0.005, 0.995], v, 999 * v) * 1000
 
@@ -117,8 +119,11 @@ def test_modulo_moves_all_but_one_in_n_plus_one(nodes):
 
 
 @pytest.mark.parametrize(("way", "times"), [(Ring, 1), (Rendezvous, 1), (Jump, 2)])
-def test_a_node_that_leaves_costs_its_own_keys_and_in_jump_as_many_again(way, times):
-    found = moved(way, 20, keys=4000, seeds=range(10))
+@pytest.mark.parametrize("keys", [1000, large(4000)])
+def test_a_node_that_leaves_costs_its_own_keys_and_in_jump_as_many_again(
+    way, times, keys
+):
+    found = moved(way, 20, keys=keys, seeds=range(10))
 
     assert found["removed"] == pytest.approx(times / 20, rel=0.10)
     assert (found["shuffled_removed"] == 0) == (times == 1)

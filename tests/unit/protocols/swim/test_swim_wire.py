@@ -15,6 +15,7 @@ from p2pkit.protocols.swim import messages as m
 from p2pkit.protocols.swim.bodies import end_of, pack_tags
 from p2pkit.protocols.swim.wire import MAX_STREAM_BYTES, expand
 from tests.lzw_packer import pack
+from tests.sizes import large
 
 CODEC, FRAMING = Swim.codec, Swim.framing
 DATA = Path(__file__).parents[3] / "data" / "memberlist_serf.json"
@@ -171,8 +172,9 @@ def test_an_envelope_inside_a_compound_spoils_its_own_part_alone():
     assert [type(one) for one in parts] == [m.Unreadable, m.Unreadable, m.Alive]
 
 
-def test_a_compression_bomb_costs_no_more_than_its_bound():
-    bomb = pack(bytes(2_000_000))
+@pytest.mark.parametrize("size", [200_000, large(2_000_000)])
+def test_a_compression_bomb_costs_no_more_than_its_bound(size):
+    bomb = pack(bytes(size))
     assert len(bomb) < 5_000
 
     with pytest.raises(RemoteProtocolError, match="compressed message too large"):
