@@ -29,13 +29,13 @@ BCOIN_1_ADDRESS = "R9NVxTj2ewfiTUzAfn7FSsq9kxNt6fjaaZ"  # it has a prefix of its
 
 BITCOIND = (
     "-regtest -datadir={} -bind=127.0.0.1 -port=18444 -rpcport=18443 -rpcuser=x "
-    "-rpcpassword=x -dnsseed=0 -discover=0 -upnp=0 -listenonion=0 -keypool=2 "
+    "-rpcpassword=x -dnsseed=0 -discover=0 -listenonion=0 -keypool=2 "
     "-fallbackfee=0.0002 -listen=1 -connect=127.0.0.2:18555"
 )
 OPTIONS = {
-    "bitcoind": BITCOIND,
-    "bitcoind-sv": f"{BITCOIND} -excessiveblocksize=0 -maxstackmemoryusageconsensus=0 "
-    "-minminingtxfee=0.000005",
+    "bitcoind": f"{BITCOIND} -natpmp=0",
+    "bitcoind-sv": f"{BITCOIND} -upnp=0 -excessiveblocksize=0 "
+    "-maxstackmemoryusageconsensus=0 -minminingtxfee=0.000005",
     "bcoin": "--network=regtest --prefix={} --memory=true --workers=false "
     "--listen=true --host=127.0.0.1 --port=18444 --http-port=18443 --api-key=x "
     "--upnp=false --discover=false --only=127.0.0.2:18555 --no-wallet",
