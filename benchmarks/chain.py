@@ -12,19 +12,20 @@ from p2pkit.core.driver import patient_collector, seeded
 
 
 def main() -> None:
-    """Have nodes, drawn by chance, mine one block after the other."""
+    """Have nodes, drawn by chance, mine one block after the other, or all at once."""
     parser = argparse.ArgumentParser(prog="benchmarks.chain", description=__doc__)
     parser.add_argument("--nodes", type=int, default=1000)
     parser.add_argument("--blocks", type=int, default=1000)
     parser.add_argument("--peers", type=int, default=6, help="a Cluster has 6 too")
+    parser.add_argument("--at-once", action="store_true", help="one miner, one burst")
     given = parser.parse_args()
     began_s, net, rng = time.process_time(), Regtest(), seeded(7, "miners")
     with patient_collector():
         nodes = net.overlay(
             given.nodes, topologies.regular(given.nodes, given.peers, 7)
         )
-        for _ in range(given.blocks):
-            rng.choice(nodes).mine()
+        for count in [given.blocks] if given.at_once else [1] * given.blocks:
+            rng.choice(nodes).mine(count)
             net.advance(600)
     took_s, tips = time.process_time() - began_s, {one.tip() for one in nodes}
     heard = sum(

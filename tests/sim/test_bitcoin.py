@@ -49,6 +49,36 @@ def test_a_partition_heals_and_an_undone_payment_is_mined_again(way):
         assert not list(net.trace.of(Refused))
 
 
+@pytest.mark.parametrize("way", WAYS, ids=str)
+def test_a_burst_of_blocks_is_asked_for_and_announced_in_batches(way):
+    net = Regtest(**way)
+    miner, *others = net.overlay(4, [(0, 1), (1, 2), (2, 3)])
+
+    miner.mine(100)
+    net.advance()
+
+    sent = net.sim.nodes["n01"].counters.sent
+    told = sum(sent[kind].messages for kind in ("Headers", "Inv") if kind in sent)
+    assert {one.tip().height for one in others} == {100}
+    assert max(told, sent["GetData"].messages) <= 20  # a hundred each, one by one
+
+
+@pytest.mark.parametrize("rival_blocks", [0, 2])
+def test_who_keeps_a_block_back_delays_and_spoils_no_announcement(rival_blocks):
+    net = Regtest()
+    _, staller, rival, behind = net.overlay(4, [(0, 1), (0, 2), (0, 3)])
+    staller.mine(2)
+    send, last = staller.upload.send, staller.chain.tip.hash
+    staller.upload.send = lambda *asked: asked[-1] == last or send(*asked)
+    if rival_blocks:
+        rival.mine(rival_blocks)
+
+    net.advance(1)
+
+    assert behind.tip().height == (rival_blocks or 1)
+    assert not [one for one in net.trace if isinstance(one.event, Refused)]
+
+
 @pytest.mark.parametrize(("sync", "blocks"), [("headers", 2_100), ("blocks", 600)])
 def test_joining_ends_at_the_tip_of_a_fork_deeper_than_one_answer(sync, blocks):
     net = Regtest(sync=sync, max_stale=10)

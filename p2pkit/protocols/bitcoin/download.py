@@ -16,6 +16,7 @@ from p2pkit.protocols.bitcoin import messages as m
 from p2pkit.protocols.bitcoin.block import Block
 from p2pkit.protocols.bitcoin.encoding import require
 from p2pkit.protocols.bitcoin.peers import Handlers, Peer
+from p2pkit.protocols.bitcoin.relay import MAX_ANNOUNCED
 from p2pkit.protocols.bitcoin.tree import ROOT, extend
 from p2pkit.protocols.bitcoin.work import is_proven
 
@@ -31,6 +32,7 @@ class Download:
         self.node, self.ctx, self.config = node, node.ctx, node.config
         self.chain, self.have, self.peers = node.chain, node.chain.entries, node.peers
         self.asked: dict[bytes, Peer] = {}
+        self._burst: list[Block] = []  # new on our chain, and not yet announced
         self._timer: Timer | None = None
         self.handlers: Handlers = {m.Headers: self.on_headers, Block: self.on_block}
 
@@ -67,6 +69,8 @@ class Download:
 
     def fetch(self, peer: Peer) -> None:
         """Ask for the next blocks, up to one that another peer is sending."""
+        if peer.in_flight > WINDOW // 2:  # or each block would cost a request
+            return
         wanted, asked, items = peer.wanted, self.asked, []
         while wanted and peer.in_flight < WINDOW and asked.get(wanted[0], peer) is peer:
             if (block := wanted.popleft()) not in self.have and block not in asked:
@@ -87,14 +91,14 @@ class Download:
         self._timer = self._timer or self.ctx.after(self.config.timeout_s, self._on_due)
 
     def on_block(self, peer: Peer, block: Block) -> None:
-        header, relay = block.header, self.node.relay
+        header = block.header
         if source := self.asked.pop(header.hash, None):
             source.in_flight -= 1
             source.due_s = self.ctx.now() + self.config.timeout_s
         if header.hash in self.have:
             pass
         elif header.parent in self.have:
-            relay.announce(relay.accept(block, peer.address), but=peer)
+            self._pass_on(self.node.relay.accept(block, peer.address), peer)
         else:  # an orphan: it comes again when its turn has come
             require(is_proven(header), "high-hash")
             peer.wanted.clear()
@@ -103,6 +107,21 @@ class Download:
         if len(self.chain.stale) > self.config.max_stale + self.chain.tip.height:
             self.chain.forget(set(self.chain.stale))
         self._go_on()
+
+    def _pass_on(self, blocks: list[Block], source: Peer) -> None:
+        """Announce together what arrives together; never wait for what is to come."""
+        burst = self._burst
+        if burst and blocks and blocks[0].header.parent != burst[-1].header.hash:
+            self._announce()
+        if source.in_flight and blocks and not self._burst:
+            self.ctx.after(0, self._announce)
+        self._burst += blocks
+        if not source.in_flight or len(self._burst) >= MAX_ANNOUNCED:
+            self._announce(but=source if blocks else None)
+
+    def _announce(self, but: Peer | None = None) -> None:
+        blocks, self._burst = self._burst, []
+        self.node.relay.announce(blocks, but)
 
     def forget(self, peer: Peer) -> None:
         """Turn to others for what a peer still owes."""
