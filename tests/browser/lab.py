@@ -6,9 +6,12 @@ import re
 import socket
 import subprocess
 import sys
+from contextlib import suppress
 from urllib.parse import urlsplit
 
 import nbformat
+
+from p2pkit.cli.lab import OFFLINE
 
 START_MS = 60_000
 LIMIT_MS = 30_000
@@ -39,7 +42,7 @@ class Lab:
         (self.folder / "notebooks").mkdir()
         root = str(self.folder / "notebooks")
         ours = ["p2pkit.cli", "lab", "--notebooks", root]
-        plain = ["jupyterlab", f"--ServerApp.root_dir={root}", "--allow-root"]
+        plain = ["jupyterlab", f"--ServerApp.root_dir={root}", "--allow-root", *OFFLINE]
         command = [sys.executable, "-m", *(plain if self.is_plain else ours)]
         options = ["--ServerApp.port=0", "--LabApp.expose_app_in_browser=True"]
         with self.log.open("w") as log:
@@ -53,7 +56,11 @@ class Lab:
 
     def __exit__(self, *exc):
         self.process.terminate()
-        self.process.wait(20)
+        # Jupyter ends its kernels, but itself not if a request is still being served.
+        with suppress(subprocess.TimeoutExpired):
+            self.process.wait(10)
+        self.process.kill()
+        self.process.wait()
 
     def address(self, tab):
         """Return the address that it printed, once it has and answers there."""

@@ -10,6 +10,7 @@ import pytest
 from p2pkit import Cluster
 from p2pkit.cluster.processes.private import why_no_private_network
 from p2pkit.observe.capture.census import TCP, UDP, StreamBytes, ends_of
+from p2pkit.observe.capture.headers import RST
 from p2pkit.protocols import Kademlia, Swim
 from p2pkit.protocols.gnutella import Gnutella
 from tests.capturing import packet_socket, packets_in
@@ -41,6 +42,12 @@ def streams_by_pair(path):
         new = counts[ends].bytes - before
         found[ends[1:]] += payload[len(payload) - new :] if new else b""
     return {pair: bytes(data) for pair, data in found.items() if data}
+
+
+def were_reset(path):
+    """Return the directions of streams whose receiver has sent a reset."""
+    found = ((ends_of(frame), frame) for frame in packets_in(path))
+    return {(x[2], x[1]) for x, frame in found if x and x[0] == TCP and frame[47] & RST}
 
 
 @pytest.fixture(params=["host", "private"])
@@ -91,11 +98,11 @@ def test_streams_carry_the_same_bytes_in_each_direction(both, protocol, addresse
     ring, tap = both(protocol, restart_some, addresses=addresses)
 
     seen, tapped = streams_by_pair(ring), streams_by_pair(tap)
-    assert len(tapped) >= 4
-    # What was said between the two beginnings, or the two ends, one has alone.
-    assert {pair: data in seen[pair] for pair, data in tapped.items()} == dict.fromkeys(
-        tapped, True
-    )
+    # What was said between the two beginnings, or the two ends, the ring has alone.
+    same = {pair for pair, data in tapped.items() if data in seen.get(pair, b"")}
+    assert len(same) >= 4
+    # What a node writes after its peer's reset has come never reaches the wire.
+    assert tapped.keys() - same <= were_reset(ring)
     assert sum(map(len, tapped.values())) > 0.9 * sum(map(len, seen.values()))
 
 

@@ -61,8 +61,9 @@ def test_64_processes_agree_after_a_cut_a_catastrophe_and_a_restart() -> None:
         cluster.restart(1, keep_state=False)
         cluster.wait_until(agree, 40)
 
-        refused = set(cluster.counters.rejected)
-        assert refused <= {"claim of a stranger", "answer nobody waits for"}
+        # Who has lost its state is asked about members that it does not know yet.
+        strangers = {"claim of a stranger", "asked to ping a stranger"}
+        assert set(cluster.counters.rejected) <= {*strangers, "answer nobody waits for"}
 
 
 def listed(cluster: Cluster) -> set[int]:
