@@ -14,6 +14,7 @@ import pytest
 
 from p2pkit import Cluster
 from p2pkit.cluster.processes.launcher import SpawnLauncher
+from p2pkit.cluster.processes.programs import Written
 from p2pkit.core import ClusterError, RequestTimeout, SpawnFailed
 from tests.cluster.pinger import Pinger
 from tests.cluster.private import needs_private_network
@@ -96,6 +97,19 @@ def test_a_line_of_a_program_that_ended_is_not_waited_for(cluster: Cluster) -> N
 
     with pytest.raises(ClusterError, match=r"(?s)ended without writing 'more'.*only"):
         program.wait_line("more", 20)
+
+
+def test_an_unended_last_line_is_kept_once_however_often_its_end_is_read() -> None:
+    ours, theirs = os.pipe()
+    written = Written(ours)
+    os.write(theirs, b"first\nlast")
+    os.close(theirs)
+
+    written.drain()  # the program's end is told before the pipe's
+    written.read()
+    written.close()
+
+    assert list(written.lines) == ["first", "last"]
 
 
 def test_what_it_writes_is_bounded_and_the_last_is_kept(cluster: Cluster) -> None:

@@ -265,9 +265,8 @@ class Written:
             data = os.read(self._pipe, READ_BYTES)
         except BlockingIOError:
             return True
-        *lines, self._part = (self._part + data).split(b"\n")
-        if not data and self._part:
-            lines.append(self._part)
+        ending = b"\n" if self._part and not data else b""
+        *lines, self._part = (self._part + data + ending).split(b"\n")
         for line in lines:
             self._keep(self._keep_pieces(line).removesuffix(b"\r"))
         self._part = self._keep_pieces(self._part)
