@@ -70,9 +70,6 @@ WAYS = 8
 SWAPS = 5
 """Other orders of the nodes that are tried: all that three have."""
 
-BATCH = 16
-"""Seeds that are tried before it is looked whether one has failed."""
-
 PART_S = 0.1
 """Seconds of work that a process is handed at a time."""
 
@@ -501,9 +498,8 @@ class Trial:
             is_long = not stops and took_s * len(seeds) > ALONE_S * done
             if most > 1 and took_s >= (ALONE_S / 10 if is_long else ALONE_S):
                 break
-            part = seeds[done : done + (BATCH if stops else 1)]
-            yield self._try(part)
-            done += len(part)
+            yield self._try([seeds[done]])
+            done += 1
         size = max(1, int(done * PART_S / max(monotonic() - began_s, PART_S)))
         parts = [seeds[at : at + size] for at in range(done, len(seeds), size)]
         if parts:

@@ -33,6 +33,12 @@ def test_a_message_gets_lost_where_nobody_dials_again() -> None:
     assert without("floodsub", "dials again").seeds(seeds).failed == [10, 11]
 
 
+def test_a_search_that_stops_tries_no_seed_after_the_first_that_fails() -> None:
+    found = without("floodsub", "dials again").seeds(range(9, 30), 1, stops=True)
+
+    assert found.tried == {9: True, 10: False}
+
+
 def test_a_message_that_came_twice_is_found_though_it_is_not_the_last() -> None:
     forgetful = without("plumtree", "knows what it has seen")
 
