@@ -44,6 +44,15 @@ def streams_by_pair(path):
     return {pair: bytes(data) for pair, data in found.items() if data}
 
 
+def not_within(some, more):
+    """Return the pairs for which `more` does not have in one piece what `some` has."""
+
+    def is_within(part, whole):
+        return any(whole[i : i + len(part)] == part for i in range(len(whole)))
+
+    return {x for x, part in some.items() if not is_within(part, more.get(x, ()))}
+
+
 def were_reset(path):
     """Return the directions of streams whose receiver has sent a reset."""
     found = ((ends_of(frame), frame) for frame in packets_in(path))
@@ -52,26 +61,34 @@ def were_reset(path):
 
 @pytest.fixture(params=["host", "private"])
 def both(request, tmp_path):
-    """Capture by ring and tap what a cluster of this protocol does."""
+    """Capture by tap what a cluster does, with one ring inside it and one around it.
+
+    Nodes talk on between the beginnings of two captures, and between their ends. So
+    the tap must have all that the inner ring has, and nothing that the outer lacks.
+    """
     if request.param == "host":
         packet_socket().close()
     elif refused := why_no_private_network():
         pytest.skip(f"needs a private network: {refused}")
 
     def both(protocol, do, **options):
-        ring, tap = tmp_path / "ring.pcapng", tmp_path / "tap.pcapng"
+        inner, tap, outer = (tmp_path / f"{x}.pcapng" for x in ("in", "tap", "out"))
         options |= {"network": request.param, "seed": 7, "progress": "none"}
         with Cluster(protocol, 8, 2, **options) as cluster:
             cluster.wait_ready()
-            with cluster.capture(ring, "ring"), cluster.capture(tap, "tap"):
+            with (
+                cluster.capture(outer, "ring"),
+                cluster.capture(tap, "tap"),
+                cluster.capture(inner, "ring"),
+            ):
                 do(cluster)
-        return ring, tap
+        return inner, tap, outer
 
     return both
 
 
 def put_and_get(cluster):
-    """Let nodes talk, and wait until nobody has anything more to say."""
+    """Let every node store a value, and another find it."""
     keys = [cluster[i].put(b"value %d" % i) for i in range(8)]
     for i, key in enumerate(keys):
         assert cluster[(i + 3) % 8].get(key) == b"value %d" % i
@@ -79,11 +96,12 @@ def put_and_get(cluster):
 
 @pytest.mark.parametrize("addresses", ["own", "shared"])
 def test_datagrams_are_the_same_packet_by_packet(both, addresses):
-    ring, tap = both(Kademlia, put_and_get, addresses=addresses)
+    files = both(Kademlia, put_and_get, addresses=addresses)
 
-    seen = datagrams_by_pair(ring)
-    assert sum(map(len, seen.values())) > 100
-    assert datagrams_by_pair(tap) == seen
+    inner, tap, outer = map(datagrams_by_pair, files)
+    assert sum(map(len, inner.values())) > 100
+    assert not_within(inner, tap) == set()
+    assert not_within(tap, outer) == set()
 
 
 def restart_some(cluster):
@@ -95,15 +113,13 @@ def restart_some(cluster):
 @pytest.mark.parametrize("addresses", ["own", "shared"])
 @pytest.mark.parametrize("protocol", [Gnutella, Swim])
 def test_streams_carry_the_same_bytes_in_each_direction(both, protocol, addresses):
-    ring, tap = both(protocol, restart_some, addresses=addresses)
+    files = both(protocol, restart_some, addresses=addresses)
 
-    seen, tapped = streams_by_pair(ring), streams_by_pair(tap)
-    # What was said between the two beginnings, or the two ends, the ring has alone.
-    same = {pair for pair, data in tapped.items() if data in seen.get(pair, b"")}
-    assert len(same) >= 4
+    inner, tap, outer = map(streams_by_pair, files)
+    assert len(inner) >= 4
+    assert not_within(inner, tap) == set()
     # What a node writes after its peer's reset has come never reaches the wire.
-    assert tapped.keys() - same <= were_reset(ring)
-    assert sum(map(len, tapped.values())) > 0.9 * sum(map(len, seen.values()))
+    assert not_within(tap, outer) <= were_reset(files[-1])
 
 
 @thorough
