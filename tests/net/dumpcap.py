@@ -19,13 +19,13 @@ def capture(path: Path, which: str) -> Iterator[None]:
     """Capture the packets of loopback that a filter names, while the body runs."""
     command = ["dumpcap", "-q", "-i", "lo", "-P", "-w", str(path)]
     command += ["-f", which]
-    process = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
+    process = subprocess.Popen(command, stderr=subprocess.PIPE, bufsize=0)  # for select
     assert process.stderr is not None
     try:
         said = ""
         while "File:" not in said:
             came, _, _ = select.select([process.stderr], [], [], LIMIT_S)
-            line = process.stderr.readline() if came else ""
+            line = process.stderr.readline().decode() if came else ""
             said += line
             if not line:
                 pytest.skip(f"dumpcap may not capture here: {said.strip()}")

@@ -54,3 +54,15 @@ def test_a_dumpcap_that_hangs_is_killed_and_what_it_wrote_is_kept(
     assert report.trouble == "dumpcap ended, or wrote nothing more"
     assert not process.is_running()
     assert not raw.exists()
+
+
+def test_a_dumpcap_that_says_two_lines_at_once_has_begun(tmp_path, monkeypatch):
+    fake = tmp_path / "dumpcap"
+    fake.write_text("#!/bin/sh\nprintf 'Capturing\\nFile: a\\n' >&2; exec sleep 60\n")
+    fake.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+
+    recording = DumpcapRecording(begun(tmp_path / "a.pcapng"), "udp", NOBODY, 1 << 20)
+
+    until(lambda: "sleep" in [one.name() for one in psutil.Process().children()], 10)
+    recording.close()

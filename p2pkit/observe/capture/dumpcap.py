@@ -7,6 +7,7 @@ with the names of nodes and with nothing from before or after.
 from __future__ import annotations
 
 import contextlib
+import os
 import re
 import secrets
 import select
@@ -131,14 +132,15 @@ class DumpcapRecording:
 
     def _wait_until_begun(self) -> None:
         assert self._process.stderr is not None
-        said, deadline_s = "", time.monotonic() + START_S
-        while "File:" not in said:
+        words = self._process.stderr.fileno()  # what a buffer holds, select cannot see
+        said, deadline_s = b"", time.monotonic() + START_S
+        while b"File:" not in said:
             left_s = max(0.0, deadline_s - time.monotonic())
-            ready, _, _ = select.select([self._process.stderr], [], [], left_s)
-            line = self._process.stderr.readline() if ready else ""
-            if not line:
-                raise CaptureError(_refusal(said))
-            said += line
+            ready, _, _ = select.select([words], [], [], left_s)
+            more = os.read(words, 4096) if ready else b""
+            if not more:
+                raise CaptureError(_refusal(said.decode(errors="replace")))
+            said += more
 
     def _mark(self) -> bool:
         """Send a mark, and wait until dumpcap has written it; whether it has."""
