@@ -242,6 +242,16 @@ def test_without_fork_a_foreign_program_is_refused() -> None:
         cluster.spawn(SLEEP)
 
 
+def test_a_closed_folder_on_the_path_is_not_blamed_for_a_missing_program(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    (closed := tmp_path / "closed").mkdir(mode=0)  # to all but root: see the next test
+
+    with pytest.raises(SpawnFailed, match="No such file on the PATH"):
+        cluster.spawn(["no-such-program"], env={"PATH": str(closed)})
+    closed.rmdir()
+
+
 @pytest.mark.timeout(180)  # all of the above once more
 def test_none_of_it_takes_rights(ordinary_user: OrdinaryUser) -> None:
     path = "tests/cluster/test_spawned.py"

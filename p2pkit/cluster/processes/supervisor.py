@@ -28,6 +28,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from pathlib import Path
 from typing import Any, NoReturn
 
 import msgspec
@@ -99,6 +100,7 @@ class Keeper:
     def _start(self, order: dict[str, Any]) -> None:
         us = os.getpid()
         try:
+            _require_on_path(order["argv"][0], order["env"], order["cwd"])
             self.process = subprocess.Popen(
                 order["argv"],
                 env=order["env"],
@@ -141,6 +143,13 @@ class Keeper:
     def _tell(self, event: dict[str, Any]) -> None:
         with contextlib.suppress(OSError):  # who asked is gone, so we shall end too
             self.channel.sendall(json.dumps(event).encode() + b"\n")
+
+
+def _require_on_path(name: str, env: dict[str, str], cwd: str) -> None:
+    """Tell that a program is missing; exec would blame a closed folder of the path."""
+    places = (Path(cwd, folder, name) for folder in os.get_exec_path(env))
+    if os.sep not in name and not any(map(os.path.exists, places)):
+        raise FileNotFoundError(errno.ENOENT, "No such file on the PATH", name)
 
 
 def _begin(keeper: int) -> None:
