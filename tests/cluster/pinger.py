@@ -38,7 +38,7 @@ class Noted(Event, frozen=True):
 
 
 class PingerConfig(Settings, frozen=True):
-    wait_s: float = 0.3
+    wait_s: float = 5.0  # a busy machine is slow; who expects silence waits less
 
 
 class Pinger:
@@ -66,7 +66,7 @@ class Pinger:
             timer.cancel()
             operation.finish(self.ctx.now())
 
-    def ping(self, address: Address) -> Operation[float]:
+    def ping(self, address: Address, wait_s: float = 0.0) -> Operation[float]:
         """Greet a peer; ends with the time of its answer."""
         self._count += 1
         number, operation = self._count, Operation[float]("ping")
@@ -75,7 +75,7 @@ class Pinger:
             del self._asked[number]
             operation.fail(PeerUnreachable(f"{address} does not answer"))
 
-        timer = self.ctx.after(self.config.wait_s, failed)
+        timer = self.ctx.after(wait_s or self.config.wait_s, failed)
         self._asked[number] = operation, timer
         self.ctx.send(address, Ping(number, self._my_id()))
         return operation

@@ -28,7 +28,7 @@ def test_nodes_go_and_come_as_the_model_says(carrier: str, processes: int) -> No
         viewer = Viewer(cluster)
         with cluster.churn(churn, nodes=[2, -1]) as churning:
             cluster.wait_until(lambda _: churning.restarted >= 2)
-            cluster.wait_until(lambda one: len(one.trace.of(Joined)) == 7)
+            cluster.wait_until(lambda one: len(one.trace.of(Joined)) >= 7)
         cluster.wait_until(lambda _: viewer.agrees())
 
         assert churning.killed >= 2

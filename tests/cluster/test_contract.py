@@ -15,7 +15,7 @@ from p2pkit.core import (
     PeerUnreachable,
     RequestTimeout,
 )
-from p2pkit.faults import Constant, Loss
+from p2pkit.faults import Constant, Link, Loss
 from p2pkit.protocols import Kademlia
 from tests.cluster.pinger import Noted, Pinger
 
@@ -64,7 +64,7 @@ def test_a_verb_returns_its_result_or_raises_its_own_error(cluster: Cluster) -> 
     assert cluster[2].note("one") == 1
 
     with pytest.raises(PeerUnreachable, match="does not answer"):
-        cluster[2].ping(("127.9.9.9", 9))
+        cluster[2].ping(("127.9.9.9", 9), wait_s=0.3)
 
 
 def test_what_a_verb_emits_is_in_the_trace_when_it_returns(cluster: Cluster) -> None:
@@ -80,13 +80,13 @@ def test_a_verb_that_takes_too_long_says_so(cluster: Cluster) -> None:
 
 def test_a_call_that_was_given_up_does_not_disturb_later_ones(cluster: Cluster) -> None:
     with pytest.raises(RequestTimeout):
-        cluster[0].ping(("127.9.9.9", 9), timeout_s=0.2)  # gives up itself after 0.3 s
+        cluster[0].ping(("127.9.9.9", 9), wait_s=2, timeout_s=0.05)
 
     before = cluster.now()
-    with pytest.raises(PeerUnreachable):
-        cluster[1].ping(("127.9.9.9", 9))
+    with pytest.raises(PeerUnreachable, match=r"127\.9\.9\.8"):  # after the other's end
+        cluster[1].ping(("127.9.9.8", 9), wait_s=2)
 
-    assert cluster.now() - before >= 0.29
+    assert cluster.now() - before >= 1.99
 
 
 def test_an_unknown_verb_lists_those_there_are(cluster: Cluster) -> None:
@@ -163,7 +163,7 @@ def test_several_nodes_freeze_and_go_on(cluster: Cluster) -> None:
 def test_a_paused_node_is_silent_until_it_goes_on(cluster: Cluster) -> None:
     cluster.pause(2)
     with pytest.raises(PeerUnreachable):
-        cluster[0].ping(cluster[2].address)
+        cluster[0].ping(cluster[2].address, wait_s=0.3)
     with pytest.raises(ClusterError, match=r"n02 is paused.*resume\(2\) first"):
         cluster[2].read()
     assert cluster.snapshot().nodes[2].state == "paused"
@@ -175,7 +175,7 @@ def test_a_paused_node_is_silent_until_it_goes_on(cluster: Cluster) -> None:
 
 def test_rules_hold_inside_with_and_not_after(cluster: Cluster) -> None:
     with cluster.faults(Loss(1.0)), pytest.raises(PeerUnreachable):
-        cluster[0].ping(cluster[1].address)
+        cluster[0].ping(cluster[1].address, wait_s=0.3)
 
     assert cluster[0].ping(cluster[1].address) >= 0
     assert cluster.counters.dropped["loss"] >= 1
@@ -186,7 +186,7 @@ def test_a_partition_parts_and_heals(cluster: Cluster) -> None:
 
     assert cluster[0].ping(cluster[1].address) >= 0
     with pytest.raises(PeerUnreachable):
-        cluster[0].ping(cluster[4].address)
+        cluster[0].ping(cluster[4].address, wait_s=0.3)
     cluster.heal()
     assert cluster[0].ping(cluster[4].address) >= 0
 
@@ -209,18 +209,18 @@ def test_a_slower_link_makes_answers_later(cluster: Cluster) -> None:
     assert cluster[0].ping(cluster[1].address) - before >= 0.2
 
 
-def test_a_change_of_the_link_keeps_the_rest_of_it(cluster: Cluster) -> None:
+def test_a_change_of_the_link_keeps_the_rest_of_it(carrier: str) -> None:
     def round_trip_s() -> float:
         before = cluster.now()
         return cluster[0].ping(cluster[1].address) - before
 
-    usual_s = round_trip_s()
-
-    cluster.link(duplication=1.0)
-    assert round_trip_s() == pytest.approx(usual_s, abs=0.1)
-    cluster.wait_until(lambda one: one[1].counters.received["Ping"].messages > 3)
-    cluster.link()
-    assert round_trip_s() == pytest.approx(usual_s, abs=0.1)
+    slow = Link(latency=Constant(0.1))
+    with Cluster(Pinger, 2, 2, seed=7, carrier=carrier, link=slow) as cluster:
+        cluster.link(duplication=1.0)
+        assert round_trip_s() > 0.199
+        cluster.wait_until(lambda one: one[1].counters.received["Ping"].messages > 1)
+        cluster.link()
+        assert round_trip_s() > 0.199
 
 
 def test_many_calls_come_back_in_order(cluster: Cluster) -> None:
@@ -266,7 +266,7 @@ def test_a_cluster_that_hangs_together_is_ready(cluster: Cluster) -> None:
 def test_what_has_not_converged_is_said(carrier: str) -> None:
     with (
         Cluster(
-            Pinger, nodes=3, seed=7, carrier=carrier, faults=[Loss(1.0)]
+            Pinger, nodes=3, seed=7, carrier=carrier, faults=[Loss(1.0)], wait_s=0.3
         ) as cluster,
         pytest.raises(ClusterError, match="still lack something: n0"),
     ):

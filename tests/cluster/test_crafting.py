@@ -204,8 +204,8 @@ def test_sniffing_ends_with_the_count(cluster: Any) -> None:
         except OSError as error:
             pytest.skip(f"needs the right to open packet sockets: {error}")
 
-    with cluster.sniffer(count=2) as sniffer:
-        cluster[1].ping(cluster[2].address)
+    with cluster.sniffer(count=2, lfilter=lambda x: b"2:zz" in bytes(x)) as sniffer:
+        cluster.sr1(ping("zz"), node=2)  # nodes have talks of their own meanwhile
         sniffer.join(10)
 
     asked, answered = sniffer.results

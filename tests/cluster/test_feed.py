@@ -184,7 +184,7 @@ def test_messages_fly_and_get_lost_in_marks(carrier: str) -> None:
         viewer = Viewer(cluster)
         cluster[0].ping(cluster[1].address)
         with cluster.faults(Loss(1.0)), pytest.raises(Exception, match="answer"):
-            cluster[0].ping(cluster[2].address)
+            cluster[0].ping(cluster[2].address, wait_s=0.3)
         cluster.wait_until(lambda _: viewer.told() >= 3)
 
     marks = [m for f in viewer.frames for m in f.marks if m.kind == "message"]

@@ -200,7 +200,7 @@ def test_a_node_with_a_process_of_its_own_dies_and_stops_with_it(
         "alive", "dead", "paused", "alive",
     ]  # fmt: skip
     with pytest.raises(PeerUnreachable):
-        each_alone[0].ping(each_alone[2].address)
+        each_alone[0].ping(each_alone[2].address, wait_s=0.3)
     each_alone.resume(2)
     each_alone.restart(1)
     assert each_alone[1].ping(each_alone[2].address) >= 0
@@ -217,7 +217,7 @@ def test_rules_reach_a_process_that_was_paused_or_is_new(each_alone: Cluster) ->
 
     for index in (1, 2):
         with pytest.raises(PeerUnreachable):
-            each_alone[index].ping(each_alone[0].address)
+            each_alone[index].ping(each_alone[0].address, wait_s=0.3)
     assert each_alone[1].ping(each_alone[2].address) >= 0
 
 
@@ -403,7 +403,7 @@ def test_a_run_folder_tells_how_to_repeat_the_run(tmp_path: Path) -> None:
 
     note = json.loads((tmp_path / "run" / "run.json").read_text())
     assert (note["seed"], note["nodes"], note["network"]) == (7, 2, "host")
-    assert note["settings"] == {"wait_s": 0.3}
+    assert note["settings"] == {"wait_s": 5.0}
     assert note["versions"]["python"]
     assert b"Noted" in (tmp_path / "run" / "trace.msgpack").read_bytes()
 

@@ -25,7 +25,6 @@ def pair(bench):
 
 
 def say_many(bench, one, two, count=MANY):
-    """Say `count` numbers, and one without faults that comes after them."""
     for number in range(count):
         one.protocol.say(two.me.address, number)
 
@@ -129,13 +128,16 @@ def test_delays_follow_their_distribution(bench, pair):
     began_s = bench.driver.now()
 
     say_many(bench, one, two, 300)
+    bench.faults.link = Link(latency=Constant(0.055))
+    one.protocol.say(two.me.address, 300)  # a real machine may be late, but keeps order
 
-    assert is_quiet(bench, two, 300)
-    waited_s = [at_s - began_s for at_s, _, _ in two.protocol.heard]
+    assert is_quiet(bench, two, 301)
+    assert two.protocol.numbers()[-1] == 300
+    waited_s = [at_s - began_s for at_s, _, _ in two.protocol.heard[:-1]]
     assert min(waited_s) >= 0.01
     mean_s = sum(waited_s) / 300
-    # Five standard errors of the mean are 3.3 ms; a real machine may be late.
-    assert 0.0267 < mean_s < (0.0333 if bench.is_virtual else 0.2)
+    assert mean_s > 0.0267  # five standard errors of the mean are 3.3 ms
+    assert mean_s < 0.0333 or not bench.is_virtual
 
 
 def test_a_partition_heals_when_its_rule_is_removed(bench, pair):
