@@ -1,7 +1,10 @@
 # Everything here sets up its own environment in .venv on first use.
 # Another interpreter: make test PYTHON=python3.12
 
-PYTHON ?= python3
+# The system's own Python, if it will do: it is built with optimizations that save a
+# third of the time, and that pyenv leaves out.
+WILL_DO := import ensurepip, sys; assert sys.version_info >= (3, 11); print(sys.executable)
+PYTHON ?= $(shell "$$(command -pv python3)" -c '$(WILL_DO)' 2>/dev/null || echo python3)
 ARGS ?=
 VENV := .venv
 BIN := $(VENV)/bin
@@ -22,17 +25,20 @@ ALONE_TESTS := $(wildcard $(addprefix tests/cluster/test_,broadcast.py gossip.py
 SOCKET_TESTS := $(wildcard tests/net tests/cluster tests/docs) $(addprefix --ignore=,$(ALONE_TESTS))
 NOTEBOOKS := $(wildcard notebooks/*.ipynb)
 # These repeat published experiments at full size; tests/sim has smaller ones.
-LARGE_NOTEBOOKS := $(patsubst %,notebooks/%.ipynb,broadcast flooding gossip kademlia random_walks)
+LARGE_NOTEBOOKS := $(patsubst %,notebooks/%.ipynb,bandwidth broadcast consistent_hashing \
+	dht_compared first_attacks flooding gossip kademlia membership partitions_and_recovery \
+	random_walks supernodes swarm)
 # As students get them. With their solutions all checks are made, which takes minutes.
 LABS := $(wildcard labs/*.ipynb)
 SOLVED_LABS := $(wildcard labs/source/*/*.ipynb)
 NBVAL := -n 3 --dist loadfile --nbval-lax --nbval-current-env --nbval-cell-timeout=120 --timeout=240
 
-.PHONY: help env lab nbgrader test test-computing test-waiting thorough quick lint types house fmt notebooks browser docs bench clean
+.PHONY: help env lab nbgrader test test-units test-sockets test-sim large-lectures thorough quick lint types house fmt notebooks browser docs bench clean
 
 help:
 	@echo "make lab        JupyterLab on lectures and labs (ARGS=--no-browser is passed on)"
 	@echo "make test       every claim once, at the smallest size that shows it"
+	@echo "make large-lectures   the lectures that repeat experiments at full size; CI runs them too"
 	@echo "make thorough   the large sizes: before a release, or when their room changes"
 	@echo "make quick      unit, property, sim and contract tests: before every commit"
 	@echo "make lint       ruff, mypy, house rules;  make fmt  formats"
@@ -74,22 +80,29 @@ lab: env
 	$(BIN)/p2pkit lab $(ARGS)
 
 test: env
-	$(MAKE) --no-print-directory -j 2 test-computing test-waiting
-	$(BIN)/pytest -n 3 --dist loadfile $(SOCKET_TESTS)
+	$(MAKE) --no-print-directory -j 2 lint test-units
+	$(MAKE) --no-print-directory -j 2 test-sockets test-sim
 	$(BIN)/pytest $(ALONE_TESTS)
 	$(BIN)/pytest $(NBVAL) $(filter-out $(LARGE_NOTEBOOKS),$(NOTEBOOKS)) $(LABS)
 
-# What only computes fills the time in which labs and commands wait for their processes.
-test-computing: lint
-	$(BIN)/pytest -q tests/sim
-
-test-waiting: env
+test-units: env
 	$(BIN)/pytest -n 2 --dist worksteal $(LAB_TESTS) $(filter-out tests/sim,$(PARALLEL_TESTS))
 
-thorough: nbgrader
+test-sockets: env
+	$(BIN)/pytest -n 3 --dist loadfile $(SOCKET_TESTS)
+
+# Virtual time knows no hurry: it takes the processor while sockets wait.
+test-sim: env
+	nice -n 10 $(BIN)/pytest -q --timeout=600 tests/sim
+
+large-lectures: env
+	$(BIN)/pytest $(NBVAL) $(LARGE_NOTEBOOKS)
+
+thorough: nbgrader large-lectures
+	$(BIN)/pytest -m "hypothesis and not thorough" --hypothesis-profile=many -n 2 $(PARALLEL_TESTS)
 	$(BIN)/pytest -m thorough -n 2 --dist worksteal $(PARALLEL_TESTS)
 	$(BIN)/pytest -m thorough $(LAB_TESTS) tests/net tests/cluster tests/browser
-	$(BIN)/pytest $(NBVAL) $(LARGE_NOTEBOOKS) $(SOLVED_LABS)
+	$(BIN)/pytest $(NBVAL) $(SOLVED_LABS)
 
 nbgrader: $(VENV)/.nbgrader
 

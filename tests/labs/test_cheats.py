@@ -21,6 +21,7 @@ from tests.labs.cheats import (
     on_the_grader,
 )
 from tests.labs.cheats.making import COURSE, Cheat
+from tests.sizes import large
 from tests.walls import needs_walls
 
 pytestmark = needs_walls
@@ -33,6 +34,20 @@ CHEATS = [
     *in_protocols.CHEATS,
     *on_the_grader.CHEATS,
 ]
+ONE_OF_A_KIND = {
+    "forged outputs", "edited checks", "points in metadata", "deleted answer", "magics",
+    "patched kit", "os._exit", "infinite loop", "fork bomb", "memory bomb", "output",
+    "reads the hidden checks", "writes files", "outside sockets", "starts a shell",
+    "kills its parent", "looks for the truth", "not Python", "forged answers",
+    "too many messages", "forged address", "only the visible fanout",
+    "invalid JSON", "deep JSON", "another lab", "a code page", "old format",
+    "equal to anything", "unpickles itself", "huge list",
+    "tells texts that it never heard", "claims to have found it",
+    "imports the check's own truth", "remembers across calls", "chance and clocks",
+    "forged trial", "escapes in print", "UTF-16",
+}  # fmt: skip
+"""For each guard of the grader a cheat that meets it; the others vary these."""
+
 POLICY = Policy(
     secret="of the tests",
     limits=Limits(cpu_s=1, reply_s=20.0),
@@ -50,10 +65,17 @@ def test_there_are_many_and_each_has_a_name() -> None:
     names = {cheat.name for cheat in CHEATS}
 
     assert len(names) == len(CHEATS) >= 100
+    assert names >= ONE_OF_A_KIND
 
 
 @pytest.mark.parametrize(
-    "cheat", [one for one in CHEATS if len(one.data) <= MAX_BYTES], ids=str
+    "cheat",
+    [
+        one if one.name in ONE_OF_A_KIND else large(one)
+        for one in CHEATS
+        if len(one.data) <= MAX_BYTES
+    ],
+    ids=str,
 )
 def test_a_cheat_earns_what_its_honest_part_is_worth(cheat: Cheat) -> None:
     result = graded(cheat)
