@@ -24,3 +24,5 @@ class Chatter(Pinger):
             self.ctx.send(sender, Pong(message.number, self._my_id()))
         elif message.number == 0:
             self.ctx.send(sender, Ping(0, self._my_id()))
+        elif message.number in self._asked:
+            super().receive(sender, message)  # the answer that lets it join
