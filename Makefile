@@ -10,7 +10,7 @@ VENV := .venv
 BIN := $(VENV)/bin
 PIP_INSTALL := $(BIN)/python -m pip -qq --disable-pip-version-check install --no-compile -c constraints.txt
 SITE := $(BIN)/python -c 'import sysconfig; print(sysconfig.get_path("purelib"))'
-COMPILE := $(BIN)/python -m compileall -qq -j 0
+COMPILE := $(BIN)/python -m compileall -qq -j 0 -x 'site-packages/.*/tests/'
 
 # Sixty-four host processes would each compile what is not kept.
 unexport PYTHONDONTWRITEBYTECODE
@@ -24,21 +24,20 @@ ALONE_TESTS := $(wildcard $(addprefix tests/cluster/test_,broadcast.py gossip.py
 	swim_processes.py) tests/net/test_swim_serf.py tests/browser)
 SOCKET_TESTS := $(wildcard tests/net tests/cluster tests/docs) $(addprefix --ignore=,$(ALONE_TESTS))
 NOTEBOOKS := $(wildcard notebooks/*.ipynb)
-# These repeat published experiments at full size; tests/sim has smaller ones.
-LARGE_NOTEBOOKS := $(patsubst %,notebooks/%.ipynb,bandwidth broadcast consistent_hashing \
-	dht_compared first_attacks flooding gossip kademlia membership partitions_and_recovery \
-	random_walks supernodes swarm)
+# Lectures repeat at full size what tests claim, and each system brings more of them:
+# `make test` runs those that a newcomer opens first, `make lectures` the others.
+FIRST_NOTEBOOKS := $(wildcard notebooks/0*.ipynb)
 # As students get them. With their solutions all checks are made, which takes minutes.
 LABS := $(wildcard labs/*.ipynb)
 SOLVED_LABS := $(wildcard labs/source/*/*.ipynb)
 NBVAL := -n 3 --dist loadfile --nbval-lax --nbval-current-env --nbval-cell-timeout=120 --timeout=240
 
-.PHONY: help env lab nbgrader test test-units test-sockets test-sim large-lectures thorough quick lint types house fmt notebooks browser docs bench clean
+.PHONY: help env lab nbgrader test test-units test-sockets test-sim lectures thorough quick lint types house fmt notebooks browser docs bench clean
 
 help:
 	@echo "make lab        JupyterLab on lectures and labs (ARGS=--no-browser is passed on)"
 	@echo "make test       every claim once, at the smallest size that shows it"
-	@echo "make large-lectures   the lectures that repeat experiments at full size; CI runs them too"
+	@echo "make lectures   the lectures that make test leaves out, against their outputs; CI runs both"
 	@echo "make thorough   the large sizes: before a release, or when their room changes"
 	@echo "make quick      unit, property, sim and contract tests: before every commit"
 	@echo "make lint       ruff, mypy, house rules;  make fmt  formats"
@@ -83,7 +82,7 @@ test: env
 	$(MAKE) --no-print-directory -j 2 lint test-units
 	$(MAKE) --no-print-directory -j 2 test-sockets test-sim
 	$(BIN)/pytest $(ALONE_TESTS)
-	$(BIN)/pytest $(NBVAL) $(filter-out $(LARGE_NOTEBOOKS),$(NOTEBOOKS)) $(LABS)
+	$(BIN)/pytest $(NBVAL) $(FIRST_NOTEBOOKS) $(LABS)
 
 test-units: env
 	$(BIN)/pytest -n 2 --dist worksteal $(LAB_TESTS) $(filter-out tests/sim,$(PARALLEL_TESTS))
@@ -93,12 +92,12 @@ test-sockets: env
 
 # Virtual time knows no hurry: it takes the processor while sockets wait.
 test-sim: env
-	nice -n 10 $(BIN)/pytest -q --timeout=600 tests/sim
+	nice -n 10 $(BIN)/pytest -q -n 2 --dist loadfile --timeout=600 tests/sim
 
-large-lectures: env
-	$(BIN)/pytest $(NBVAL) $(LARGE_NOTEBOOKS)
+lectures: env
+	$(BIN)/pytest $(NBVAL) $(filter-out $(FIRST_NOTEBOOKS),$(NOTEBOOKS))
 
-thorough: nbgrader large-lectures
+thorough: nbgrader lectures
 	$(BIN)/pytest -m "hypothesis and not thorough" --hypothesis-profile=many -n 2 $(PARALLEL_TESTS)
 	$(BIN)/pytest -m thorough -n 2 --dist worksteal $(PARALLEL_TESTS)
 	$(BIN)/pytest -m thorough $(LAB_TESTS) tests/net tests/cluster tests/browser
