@@ -6,7 +6,8 @@ import os
 import tempfile
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import psutil
@@ -52,7 +53,26 @@ def private_folders(pid: int | None = None) -> set[Path]:
     return set(Path(tempfile.gettempdir()).glob(pattern))
 
 
-def possessions() -> tuple[int, int, int]:
-    """Return how many descriptors, threads and children this process has."""
-    me = psutil.Process()
-    return me.num_fds(), me.num_threads(), len(me.children(recursive=True))
+def possessions() -> set[object]:
+    """Return the descriptors, threads, children and folders that this process has."""
+    found: set[object] = {*threading.enumerate(), *below(), *private_folders()}
+    for number in map(int, os.listdir("/dev/fd")):
+        with suppress(OSError):  # that of the listing itself is closed again
+            found.add((number, os.fstat(number).st_ino))
+    return found
+
+
+@contextmanager
+def leaving_nothing(within_s: float = 0.0) -> Iterator[None]:
+    """Hold that a block keeps nothing; what earlier tests left may go meanwhile."""
+
+    def tasks() -> set[int]:
+        return {one.id for one in psutil.Process().threads()}
+
+    before, tasks_before = possessions(), tasks()
+    yield
+    if within_s:
+        until(lambda: possessions() <= before, within_s)
+    else:
+        assert not (left := possessions() - before), left
+    until(lambda: tasks() <= tasks_before, 5)  # the system ends them after the join

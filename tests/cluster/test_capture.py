@@ -8,7 +8,7 @@ from p2pkit.observe.capture import Packets
 from p2pkit.observe.capture import packets as note
 from tests.capturing import packet_socket, payloads_in
 from tests.cluster.pinger import Pinger
-from tests.cluster.processes import possessions
+from tests.cluster.processes import leaving_nothing
 
 
 @pytest.fixture
@@ -189,15 +189,12 @@ def test_a_limit_that_makes_no_sense_is_refused(cluster, limit_bytes):
 def test_a_capture_that_cannot_begin_leaves_nothing_behind(
     cluster, with_rights, source
 ):
-    before = possessions()
-
     with (
+        leaving_nothing(),
         pytest.raises(CaptureError, match="cannot be written"),
         cluster.capture("/dev/full", source, overwrite=True),
     ):
         pass
-
-    assert possessions() == before
 
 
 def test_an_unknown_source_is_named(cluster):
@@ -221,13 +218,10 @@ def test_a_capture_without_a_path_goes_with_its_packets(cluster, with_rights):
 
 def test_a_capture_leaves_nothing_behind(cluster, with_rights):
     cluster[0].ping(cluster[1].address)
-    before = possessions()
 
     for source in ("ring", "tap"):
-        with cluster.capture(source=source):
+        with leaving_nothing(), cluster.capture(source=source):
             cluster[0].ping(cluster[1].address)
-
-    assert possessions() == before
 
 
 def test_a_capture_can_be_looked_at_while_it_goes_on(cluster, with_rights):

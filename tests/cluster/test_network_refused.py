@@ -14,7 +14,7 @@ from p2pkit.cluster.processes.private import NetworkRefused
 from p2pkit.core import ClusterError
 from tests.cluster.pinger import Pinger
 from tests.cluster.private import needs_private_network
-from tests.cluster.processes import possessions, private_folders
+from tests.cluster.processes import leaving_nothing
 
 ROOT = Path(__file__).parents[2]
 WHY = (
@@ -27,14 +27,15 @@ def test_a_refused_network_is_told_with_advice_and_leaves_nothing(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("P2PKIT_WITHOUT", "namespaces")
-    before = possessions(), private_folders()
 
-    with pytest.raises(NetworkRefused, match="refuses a private network") as refusal:
+    with (
+        leaving_nothing(),
+        pytest.raises(NetworkRefused, match="refuses a private network") as refusal,
+    ):
         Cluster(Pinger, nodes=2, network="private").start()
 
     assert refusal.value.step == "new namespaces"
     assert 'Or use network="host"' in str(refusal.value)
-    assert (possessions(), private_folders()) == before
 
 
 @needs_private_network

@@ -25,7 +25,7 @@ from tests.cluster.processes import (
     below,
     gone,
     hosts_of,
-    possessions,
+    leaving_nothing,
     private_folders,
     until,
 )
@@ -237,12 +237,10 @@ def test_ten_private_clusters_leave_nothing() -> None:
             one.spawn(["sleep", "1000"])
 
     once()  # what a first use loads stays
-    before = possessions(), private_folders()
 
-    for _ in range(10):
-        once()
-
-    assert (possessions(), private_folders()) == before
+    with leaving_nothing():
+        for _ in range(10):
+            once()
 
 
 def test_what_is_asked_of_a_dead_supervisor_is_refused() -> None:

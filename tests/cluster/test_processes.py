@@ -34,7 +34,7 @@ from tests.cluster.processes import (
     below,
     gone,
     hosts_of,
-    possessions,
+    leaving_nothing,
     private_folders,
     until,
 )
@@ -235,14 +235,11 @@ def test_ten_starts_and_ends_leave_nothing() -> None:
             cluster[0].note("here")
 
     once()  # what a first use loads stays
-    gc.collect()
-    before = possessions()
 
-    for _ in range(10):
-        once()
-
-    gc.collect()
-    assert possessions() == before
+    with leaving_nothing():
+        for _ in range(10):
+            once()
+        gc.collect()
     assert not private_folders()
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import operator
 import os
 import signal
 import sys
@@ -18,7 +17,7 @@ from p2pkit.cluster.processes.programs import Written
 from p2pkit.core import ClusterError, RequestTimeout, SpawnFailed
 from tests.cluster.pinger import Pinger
 from tests.cluster.private import needs_private_network
-from tests.cluster.processes import gone, possessions, until
+from tests.cluster.processes import gone, leaving_nothing, until
 from tests.ordinary_user import OrdinaryUser
 
 SLEEP = ["sleep", "1000"]
@@ -212,13 +211,9 @@ def test_what_cannot_be_started_is_told_and_leaves_nothing(
 ) -> None:
     with pytest.raises(SpawnFailed, match=sentence):
         cluster.spawn(argv)
-    before = possessions()
 
-    with pytest.raises(SpawnFailed, match=sentence):
+    with leaving_nothing(within_s=5), pytest.raises(SpawnFailed, match=sentence):
         cluster.spawn(argv)
-
-    # What earlier tests have ended may still have been there before.
-    until(lambda: all(map(operator.le, possessions(), before)), limit_s=5)
 
 
 def test_a_string_is_no_program(cluster: Cluster) -> None:
