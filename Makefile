@@ -19,25 +19,25 @@ unexport PYTHONDONTWRITEBYTECODE
 LAB_TESTS := $(wildcard tests/labs)
 PARALLEL_TESTS := $(wildcard tests/sim tests/unit tests/property tests/contract tests/notebooks) p2pkit
 # Processes and sockets mostly wait, so three files at a time. Those that hold a time
-# against a law, or look at a browser, want the whole machine.
+# against a law want the whole machine.
 ALONE_TESTS := $(wildcard $(addprefix tests/cluster/test_,broadcast.py gossip.py sizes.py \
-	swim_processes.py) tests/net/test_swim_serf.py tests/browser)
+	swim_processes.py) tests/net/test_swim_serf.py)
 SOCKET_TESTS := $(wildcard tests/net tests/cluster tests/docs) $(addprefix --ignore=,$(ALONE_TESTS))
 NOTEBOOKS := $(wildcard notebooks/*.ipynb)
 # Lectures repeat at full size what tests claim, and each system brings more of them:
-# `make test` runs those that a newcomer opens first, `make lectures` the others.
+# `make test` runs those that a newcomer opens first, `make course` the others.
 FIRST_NOTEBOOKS := $(wildcard notebooks/0*.ipynb)
 # As students get them. With their solutions all checks are made, which takes minutes.
 LABS := $(wildcard labs/*.ipynb)
 SOLVED_LABS := $(wildcard labs/source/*/*.ipynb)
 NBVAL := -n 3 --dist loadfile --nbval-lax --nbval-current-env --nbval-cell-timeout=120 --timeout=240
 
-.PHONY: help env lab nbgrader test test-units test-sockets test-sim lectures thorough quick lint types house fmt notebooks browser docs bench clean
+.PHONY: help env lab nbgrader test test-waiting test-computing course thorough quick lint types house fmt notebooks browser docs bench clean
 
 help:
 	@echo "make lab        JupyterLab on lectures and labs (ARGS=--no-browser is passed on)"
 	@echo "make test       every claim once, at the smallest size that shows it"
-	@echo "make lectures   the lectures that make test leaves out, against their outputs; CI runs both"
+	@echo "make course     the lectures, solutions and cheats that make test leaves out; CI runs both"
 	@echo "make thorough   the large sizes: before a release, or when their room changes"
 	@echo "make quick      unit, property, sim and contract tests: before every commit"
 	@echo "make lint       ruff, mypy, house rules;  make fmt  formats"
@@ -79,25 +79,24 @@ lab: env
 	$(BIN)/p2pkit lab $(ARGS)
 
 test: env
-	$(MAKE) --no-print-directory -j 2 lint test-units
-	$(MAKE) --no-print-directory -j 2 test-sockets test-sim
+	$(MAKE) --no-print-directory -j 2 test-waiting test-computing
 	$(BIN)/pytest $(ALONE_TESTS)
-	$(BIN)/pytest $(NBVAL) $(FIRST_NOTEBOOKS) $(LABS)
 
-test-units: env
+test-waiting: env
 	$(BIN)/pytest -n 2 --dist worksteal $(LAB_TESTS) $(filter-out tests/sim,$(PARALLEL_TESTS))
-
-test-sockets: env
 	$(BIN)/pytest -n 3 --dist loadfile $(SOCKET_TESTS)
+	$(BIN)/pytest $(NBVAL) $(FIRST_NOTEBOOKS) $(LABS)
+	$(BIN)/pytest tests/browser
 
-# Virtual time knows no hurry: it takes the processor while sockets wait.
-test-sim: env
-	nice -n 10 $(BIN)/pytest -q -n 2 --dist loadfile --timeout=600 tests/sim
+# Virtual time knows no hurry: it gets the processor while the others wait.
+test-computing: lint
+	nice -n 5 $(BIN)/pytest -q --timeout=300 tests/sim
 
-lectures: env
+course: env
 	$(BIN)/pytest $(NBVAL) $(filter-out $(FIRST_NOTEBOOKS),$(NOTEBOOKS))
+	$(BIN)/pytest -m thorough -n 2 --dist worksteal -k "cheat or in_its_notebook" $(LAB_TESTS)
 
-thorough: nbgrader lectures
+thorough: nbgrader course
 	$(BIN)/pytest -m "hypothesis and not thorough" --hypothesis-profile=many -n 2 $(PARALLEL_TESTS)
 	$(BIN)/pytest -m thorough -n 2 --dist worksteal $(PARALLEL_TESTS)
 	$(BIN)/pytest -m thorough $(LAB_TESTS) tests/net tests/cluster tests/browser

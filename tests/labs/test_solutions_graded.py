@@ -36,6 +36,9 @@ MEANS = {
 SOON = "lab0_wire", "lab2_search", "lab6_bandwidth"
 """Labs that are graded in seconds. They have every kind of check."""
 
+BRIEF = "lab1_gossip", "lab9_volunteers", "lab10_chain"
+"""Labs that are checked in seconds without walls; `make course` checks them all."""
+
 needs_walls = pytest.mark.skipif(walls.why_not() != "", reason=walls.why_not())
 
 
@@ -54,7 +57,7 @@ def shrink(slug: str, hidden: dict[str, list[Any]]) -> dict[str, list[Any]]:
 
 @pytest.mark.timeout(120)  # all checks of a lab
 @pytest.mark.parametrize(
-    "slug", [large(one) if one in SOON else one for one in COURSE.slugs]
+    "slug", [one if one in BRIEF else large(one) for one in COURSE.slugs]
 )
 def test_solution_earns_every_point_in_its_notebook(slug: str) -> None:
     lab, source = find(slug), opened(COURSE.source(slug), "")

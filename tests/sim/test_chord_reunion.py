@@ -7,6 +7,7 @@ from p2pkit.faults import Partition
 from p2pkit.observe import check
 from p2pkit.protocols.chord.reunion import REMEMBERED
 from tests.chord_ring import ChordRing
+from tests.sizes import large
 
 PARTED_S = 100.0  # longer than it takes until each part has forgotten the others
 
@@ -33,8 +34,8 @@ def comes_together(ring, within_s=600):
     [
         (2, {}),
         (3, {"lookup": "recursive"}),
-        (5, {"successors": 2}),
-        (2, {"virtual_nodes": 4}),
+        large(5, {"successors": 2}),
+        large(2, {"virtual_nodes": 4}),
         (20, {}),  # everybody alone
     ],
 )
