@@ -92,7 +92,7 @@ class seen(list[Any]):  # reads as a verb
 
 
 def test_a_crash_that_nobody_waited_for_is_told_once_with_its_line(cluster):
-    cluster[0].greet("divide")
+    cluster.at(0.0, "call", 0, "greet", "divide")  # a call itself may tell already
 
     line = r"in receive at line \d+ of test_own_protocol.py: 1 / 0"
     with pytest.warns(CrashWarning, match=f"and 2 more crashed: Zero.*{line}") as told:
