@@ -3,8 +3,9 @@
 Run as ``python -m benchmarks.one_packet``. The captures are the shipped ones and a file
 of 200,000 packets, from which some are picked at random. Each is opened in a fresh
 process, so the first packet pays for all that is made at first use; loading scapy, once
-a process, is reported beside it. The large file is like one from another program: its
-first packet also loads all other layers of scapy, which takes half a second.
+a process, is reported beside it. The large file is like one from another program, and
+holds what peers say. Not measured: the first DNS, ARP or IPv6 packet of such a file
+loads all other layers of scapy, which takes a second.
 """
 
 from __future__ import annotations

@@ -21,7 +21,8 @@ from typing import TYPE_CHECKING, Any, Self
 
 from scapy.config import conf
 from scapy.layers.inet import IP, TCP, UDP
-from scapy.packet import Packet, Raw
+from scapy.layers.l2 import CookedLinux, CookedLinuxV2, Ether
+from scapy.packet import Packet, Padding, Raw
 from scapy.plist import PacketList
 from scapy.utils import EDecimal
 
@@ -228,6 +229,15 @@ def keep_bound(owner: object, ports: Iterable[int], layers: Layers) -> Binding:
 
 __all__ = ["Packet", "PacketList", "dissect", "packet_list", "protocol_of"]
 
+PLAIN = frozenset({Ether, CookedLinux, CookedLinuxV2, IP, UDP, TCP, Raw, Padding})
+
+CLAIMED = frozenset({
+    *range(1024), 1701, 1723, 1812, 1813, 1985, 2000, 2029, 2055, 2056, 2727, 3268,
+    3799, 4500, 4754, 4789, 4790, 5353, 5355, 6343, 6633, 6635, 8138, 8472, 9995, 9996,
+    17754, 48879,
+})  # fmt: skip
+"""Ports at which scapy has layers of its own; a test holds them against it."""
+
 
 def dissect(packets: Packets, index: int) -> Packet:
     """Return one packet of a capture with all its layers.
@@ -235,10 +245,10 @@ def dissect(packets: Packets, index: int) -> Packet:
     Raises `IndexError` if there is none.
     """
     record = packets.record(index)
-    if packets.note is None:
-        _load_all_layers()
     with alone(_bound(packets)):
         packet = _first_layer(record.link, record.data)
+        if packets.note is None and not _is_plain(packet) and _load_all_layers():
+            packet = _first_layer(record.link, record.data)
     packet.time = EDecimal(record.at_ns) / 10**9
     packet.wirelen = record.wire_bytes
     return packet
@@ -261,13 +271,24 @@ def protocol_of(note: Note) -> Any:
     return found if hasattr(found, "codec") else None
 
 
-def _load_all_layers() -> None:
-    """Load all that scapy dissects: a packet is to be the same whoever has loaded what.
+def _is_plain(packet: Packet) -> bool:
+    """Tell whether no layer of scapy that is not loaded yet has a say in a packet."""
+    carrier = packet.getlayer(UDP) or packet.getlayer(TCP)
+    return (
+        carrier is not None
+        and set(packet.layers()) <= PLAIN
+        and CLAIMED.isdisjoint((carrier.sport, carrier.dport))
+    )
 
-    It takes a second, and the kit's own captures hold nothing that needs it.
+
+def _load_all_layers() -> bool:
+    """Load all that scapy dissects, and tell whether something was missing.
+
+    A packet is to be the same whoever has loaded what. It takes a second, which the
+    kit's own captures and what peers say on ports of their own are spared.
     """
-    import_module("scapy.layers.all")
-    import_module("scapy.contrib.mpls")
+    rooms = ("scapy.layers.all", "scapy.contrib.mpls")
+    return bool([import_module(one) for one in rooms if one not in sys.modules])
 
 
 def _first_layer(link: int, data: bytes) -> Packet:

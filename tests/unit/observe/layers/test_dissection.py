@@ -199,7 +199,11 @@ for packet in Packets.open(sys.argv[1]).packets():
 def test_a_packet_is_the_same_whatever_else_was_imported(tmp_path: Path) -> None:
     query = bytes.fromhex("123401000001000000000000") + b"\7example\3org\0\0\1\0\1"
     path = tmp_path / "others.pcap"
-    frames = [files.ethernet(files.udp(query, ("::1", 4_000), ("::2", 53)))]
+    ends = [("10.0.0.1", "10.0.0.2", 6881), ("10.0.0.1", "10.0.0.2", 5353)]
+    frames = [
+        files.ethernet(files.udp(query, (source, 4_000), (to, port)))
+        for source, to, port in [*ends, ("::1", "::2", 53)]
+    ]
     path.write_bytes(files.pcap(frames))
 
     found = [
@@ -210,5 +214,26 @@ def test_a_packet_is_the_same_whatever_else_was_imported(tmp_path: Path) -> None
         for module in ("", "scapy.all")
     ]  # fmt: skip
 
-    assert "DNS Qry" in found[0]
+    assert ["DNS Qry" in one for one in found[0].splitlines()] == [False, True, True]
     assert found[0] == found[1]
+
+
+LOADED = """
+import sys
+from p2pkit.observe.capture import Packets
+from p2pkit.observe.capture.layers.binding import CLAIMED, TCP, UDP
+assert Packets.open(sys.argv[1])[0].load == b"hello"
+assert "scapy.layers.dns" not in sys.modules
+import scapy.all, scapy.contrib.mpls
+for ports, layer in UDP.payload_guess + TCP.payload_guess:
+    assert CLAIMED & set(ports.values()), (ports, layer)
+"""
+
+
+def test_other_layers_are_not_loaded_for_ports_that_none_claims(tmp_path: Path) -> None:
+    plain = written(tmp_path / "peers.pcapng", None, [b"hello"])
+
+    command = [sys.executable, "-c", LOADED, str(plain.path)]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+
+    assert done.returncode == 0, done.stderr
