@@ -26,7 +26,8 @@ SOCKET_TESTS := $(wildcard tests/net tests/cluster tests/docs) $(addprefix --ign
 NOTEBOOKS := $(wildcard notebooks/*.ipynb)
 # Lectures repeat at full size what tests claim, and each system brings more of them:
 # `make test` runs those that a newcomer opens first, `make course` the others.
-FIRST_NOTEBOOKS := $(wildcard notebooks/0*.ipynb)
+LECTURE_TESTS := -n 3 --dist worksteal tests/notebooks/run_lectures.py
+FIRST_LECTURES := 00_start_here or 01_reading_the_overlay
 # As students get them. With their solutions all checks are made, which takes minutes.
 LABS := $(wildcard labs/*.ipynb)
 SOLVED_LABS := $(wildcard labs/source/*/*.ipynb)
@@ -85,7 +86,8 @@ test: env
 test-waiting: env
 	$(BIN)/pytest -n 2 --dist worksteal $(LAB_TESTS) $(filter-out tests/sim,$(PARALLEL_TESTS))
 	$(BIN)/pytest -n 3 --dist loadfile $(SOCKET_TESTS)
-	$(BIN)/pytest $(NBVAL) $(FIRST_NOTEBOOKS) $(LABS)
+	$(BIN)/pytest $(LECTURE_TESTS) -k "$(FIRST_LECTURES)"
+	$(BIN)/pytest $(NBVAL) $(LABS)
 	$(BIN)/pytest tests/browser
 
 # Virtual time knows no hurry: it gets the processor while the others wait.
@@ -93,13 +95,14 @@ test-computing: lint
 	nice -n 5 $(BIN)/pytest -q --timeout=300 tests/sim
 
 course: env
-	$(BIN)/pytest $(NBVAL) $(filter-out $(FIRST_NOTEBOOKS),$(NOTEBOOKS))
+	$(BIN)/pytest $(LECTURE_TESTS) -k "not ($(FIRST_LECTURES))"
 	$(BIN)/pytest -m thorough -n 2 --dist worksteal -k "cheat or in_its_notebook" $(LAB_TESTS)
 
 thorough: nbgrader course
 	$(BIN)/pytest -m "hypothesis and not thorough" --hypothesis-profile=many -n 2 $(PARALLEL_TESTS)
 	$(BIN)/pytest -m thorough -n 2 --dist worksteal $(PARALLEL_TESTS)
 	$(BIN)/pytest -m thorough $(LAB_TESTS) tests/net tests/cluster tests/browser
+	$(BIN)/pytest -m thorough $(LECTURE_TESTS)
 	$(BIN)/pytest $(NBVAL) $(SOLVED_LABS)
 
 nbgrader: $(VENV)/.nbgrader
@@ -129,10 +132,11 @@ notebooks: env
 		--ExecutePreprocessor.record_timing=False \
 		--ExecutePreprocessor.store_widget_state=False \
 		--ClearMetadataPreprocessor.enabled=True \
+		--ClearMetadataPreprocessor.preserve_cell_metadata_mask="{'tags', 'jupyter'}" \
 		--ClearMetadataPreprocessor.preserve_nb_metadata_mask="{('language_info', 'name'), 'kernelspec'}" \
 		$(NOTEBOOKS)
 	$(BIN)/python docs/pictures.py
-	$(BIN)/pytest $(NBVAL) $(NOTEBOOKS)
+	$(BIN)/pytest $(LECTURE_TESTS)
 
 browser: env
 	$(BIN)/pytest tests/browser

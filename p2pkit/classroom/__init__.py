@@ -15,14 +15,19 @@ from p2pkit.classroom.listing import Listing, listing
 if TYPE_CHECKING:
     from p2pkit.classroom.experiments import each, one_run, sweep
     from p2pkit.classroom.torrent_client import TorrentClient
+    from p2pkit.classroom.widgets import Explore, Predict
 
-__all__ = ["Listing", "TorrentClient", "each", "listing", "one_run", "sweep"]
+__all__ = [
+    "Explore", "Listing", "Predict", "TorrentClient", "each", "listing", "one_run",
+    "sweep",
+]  # fmt: skip
 
 __getattr__, __dir__, _ = lazy_loader.attach(
     __name__,
     submod_attrs={
         "experiments": ["each", "one_run", "sweep"],
         "torrent_client": ["TorrentClient"],
+        "widgets": ["Explore", "Predict"],
     },
 )
 

@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import sys
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
 from itertools import product
 from multiprocessing import parent_process
 from time import perf_counter
@@ -96,6 +98,21 @@ def data_frame(rows: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
 HELP_S = 1.5
 """Seconds of work from which helpers are started; until they are there, one passes."""
 
+_report: ContextVar[Callable[[float], None] | None] = ContextVar("report", default=None)
+
+
+@contextmanager
+def reporting(report: Callable[[float], None]) -> Iterator[None]:
+    """Make `each` call `report` with the share done before each run, and show no bar.
+
+    `report` may raise an exception to stop the remaining runs.
+    """
+    token = _report.set(report)
+    try:
+        yield
+    finally:
+        _report.reset(token)
+
 
 def each(run: Callable[[Case], Result], cases: Iterable[Case]) -> list[Result]:
     """Return what a run gives for each case, such as a seed, in their order.
@@ -108,6 +125,8 @@ def each(run: Callable[[Case], Result], cases: Iterable[Case]) -> list[Result]:
         left = deque(enumerate(bar.iterable))
         began_s = perf_counter()
         while left:
+            if report := _report.get():
+                report(len(found) / (len(found) + len(left)))
             took_s = perf_counter() - began_s
             to_come_s = took_s / max(len(found), 1) * len(left)
             # A program that runs notebooks has several of them for its processors.
@@ -138,8 +157,8 @@ def _is_seen() -> bool:
     from p2pkit.view.live import has_front_end
     from p2pkit.view.stills import notebook
 
-    if parent_process() is not None:
-        return False  # who helps asks nobody for help, and draws no bar
+    if parent_process() is not None or _report.get():
+        return False  # a worker starts no workers, and Explore has its own bar
     shell = notebook()
     return sys.stderr.isatty() if shell is None else has_front_end(shell)
 
@@ -206,7 +225,7 @@ def one_run(
     dead : float
         Share of the nodes, 0 to 1, that die without goodbye just before.
     loss : float
-        Odds, 0 to 1, that a datagram is lost from then on, over the usual 10 ms.
+        Probability that a datagram is lost from then on, over the usual 10 ms.
     link : Link, optional
         What packets cross from then on, instead.
     **settings

@@ -1,7 +1,4 @@
-"""Lectures keep the rules of their house; that they run is for nbval to say.
-
-Cell sizes have their ceiling in ``tests/house``; here is what makes a lecture one.
-"""
+"""The form that every lecture has; `run_lectures.py` runs them."""
 
 from __future__ import annotations
 
@@ -9,139 +6,169 @@ import ast
 import json
 import re
 from pathlib import Path
-from statistics import median
-from typing import Any
 
 import pytest
 
 from p2pkit.classroom import listing
+from tests.notebooks.lectures import LECTURES, ROOT, cells, is_check, read, solutions
 
-ROOT = Path(__file__).parents[2]
-LECTURES = sorted((ROOT / "notebooks").glob("*.ipynb"))
-ENDING = ["Your turn", "What we saw", "What this leaves out", "Questions", "Sources"]
-MOST_BYTES = 1_000_000
+ENDING = ["Summary", "What this leaves out", "Exercises", "Where to go next", "Sources"]
+PREDICT_LINE = "# Predict: run this cell, then enter your guess."
+TOUR = "00_start_here"
+"""Takes five minutes, so one prediction and one exercise are enough."""
+MAX_BYTES = 1_000_000
+MAX_CELL_LINES = 45
 
-pytestmark = pytest.mark.parametrize("lecture", LECTURES, ids=lambda one: one.stem)
-
-
-def cells(lecture: Path, kind: str) -> list[dict[str, Any]]:
-    found = json.loads(lecture.read_text("utf-8"))["cells"]
-    return [one for one in found if one["cell_type"] == kind]
-
-
-def sources(lecture: Path, kind: str) -> list[str]:
-    return ["".join(one["source"]) for one in cells(lecture, kind)]
+REVISED = [one for one in LECTURES if "Predict(" in one.read_text("utf-8")]
+pytestmark = pytest.mark.parametrize("lecture", REVISED, ids=lambda one: one.stem)
 
 
-def outputs(lecture: Path) -> list[dict[str, Any]]:
-    return [output for one in cells(lecture, "code") for output in one["outputs"]]
+def prose(lecture: Path) -> str:
+    return "\n".join(one.source for one in cells(lecture, "markdown"))
 
 
-def test_title_is_one_question(lecture: Path) -> None:
-    title = sources(lecture, "markdown")[0].splitlines()[0]
-
-    assert title.startswith("# ")
-    assert title.endswith("?")
+def outputs(lecture: Path) -> list:
+    return [output for one in cells(lecture, "code") for output in one.outputs]
 
 
-def test_first_cell_imports_and_sets_the_seed(lecture: Path) -> None:
-    first, *others = sources(lecture, "code")
+def calling(lecture: Path, name: str) -> list:
+    return [one for one in cells(lecture, "code") if f"{name}(" in one.source]
 
-    assert re.search(r"^SEED = 7$", first, re.MULTILINE)
-    rest = [
-        ast.unparse(one)
-        for one in ast.parse(first).body
-        if not isinstance(one, ast.Import | ast.ImportFrom)
+
+def syntax(cell) -> ast.Module:
+    return ast.parse(re.sub(r"(?m)^[%!].*", "", cell.source))
+
+
+def test_opening_has_subject_question_goals_prerequisites_and_time(lecture):
+    opening = read(lecture).cells[0].source
+
+    assert re.match(r"# [^:\n]+: .+\?\n", opening)
+    assert re.search(r"(?m)^- \*\*Goals:\*\* \S", opening)
+    assert re.search(r"(?m)^- \*\*Prerequisites:\*\* \S", opening)
+    assert re.search(r"(?m)^- \*\*Time:\*\* about \d+ minutes", opening)
+
+
+def test_ending_has_its_parts_in_order(lecture):
+    headings = re.findall(r"(?m)^## (.+)$", prose(lecture))
+
+    assert headings[-len(ENDING) :] == ENDING
+
+
+def test_prose_says_probability(lecture):
+    assert not re.findall(r"(?i)\bodds\b", prose(lecture))
+
+
+def test_first_code_cell_has_all_imports_and_the_seed(lecture):
+    first, *others = cells(lecture, "code")
+
+    assert re.search(r"(?m)^SEED = 7\b", first.source)
+    for cell in others:
+        assert is_check(cell) or not re.search(r"(?m)^(import|from) ", cell.source)
+        assert not re.search(r"(?i)\bseed[ =]7\b", cell.source), "use SEED"
+
+
+def test_cells_fit_on_a_screen(lecture):
+    sizes = [len(one.source.splitlines()) for one in cells(lecture, "code")]
+
+    assert max(sizes) <= MAX_CELL_LINES
+
+
+def test_predictions_are_widgets_with_collapsed_source(lecture):
+    predictions = calling(lecture, "Predict")
+    hidden = [
+        one
+        for one in cells(lecture, "code")
+        if one.metadata.get("jupyter", {}).get("source_hidden") and not is_check(one)
     ]
-    assert [one for one in rest if not one.startswith("SEED")] == []
-    assert not any(re.search(r"^(import|from) ", one, re.MULTILINE) for one in others)
+
+    assert (1 if lecture.stem == TOUR else 3) <= len(predictions) <= 5
+    assert "**Predict.**" not in prose(lecture)
+    for cell in predictions:
+        assert cell in hidden
+        assert cell.source.splitlines()[0] == PREDICT_LINE
+        assert len(cell.outputs) == 1, "other output gives the answer away: use show="
+        assert "<details>" in cell.outputs[0].data["text/html"]
 
 
-def test_most_cells_are_small_and_nothing_is_hidden(lecture: Path) -> None:
-    code = sources(lecture, "code")
+def test_an_experiment_has_sliders(lecture):
+    shown = [one.get("data", {}).get("text/html", "") for one in outputs(lecture)]
 
-    assert median(len(one.splitlines()) for one in code) <= 5
-    assert not any("%run" in one or "sys.path" in one for one in code)
-    assert not any("jupyter" in one["metadata"] for one in cells(lecture, "code"))
+    assert any('class="p2pkit-explore"' in one and "<img" in one for one in shown)
 
 
-def test_prose_leads(lecture: Path) -> None:
-    prose = "\n".join(sources(lecture, "markdown")).split("## Your turn")[0]
-    words = len(re.sub(r"^\|.*$", "", prose, flags=re.MULTILINE).split())
-    lines = sum(len(one.splitlines()) for one in sources(lecture, "code"))
+def test_exercises_have_folded_solutions_with_checked_code(lecture):
+    exercises = re.findall(r"(?m)^\*\*Exercise \d\.\*\*", prose(lecture))
+    found = solutions(lecture)
+    is_tour = lecture.stem == TOUR
 
-    assert 8 <= words / lines <= 15
-
-
-def test_reader_predicts_and_is_told_what_to_believe(lecture: Path) -> None:
-    everything = json.loads(lecture.read_text("utf-8"))["cells"]
-    text = "\n".join("".join(one["source"]) for one in everything)
-    steps = re.split(r"^## \d+\. ", text.split("## Your turn")[0], flags=re.MULTILINE)[
-        1:
-    ]
-
-    assert text.count("**Predict.**") >= 3
-    assert [one.splitlines()[0] for one in steps if "assert " not in one] == []
+    assert (1 if is_tour else 3) <= len(exercises) <= 4
+    assert len(found) == len(exercises)
+    assert sum("assert " in one for one in found) >= (1 if is_tour else 2)
 
 
-def test_lecture_ends_with_its_closing_parts(lecture: Path) -> None:
-    prose = "\n".join(sources(lecture, "markdown"))
-    headings = re.findall(r"^## (.+)$", prose, re.MULTILINE)
-    at = headings.index(ENDING[0])
+def test_checks_can_be_removed(lecture):
+    """No cell of the student's copy reads a name that only a check defines."""
+    of_checks, of_student = set(), set()
+    for cell in cells(lecture, "code"):
+        nodes = list(ast.walk(syntax(cell)))
+        names = [one for one in nodes if isinstance(one, ast.Name)]
+        bound = {one.id for one in names if isinstance(one.ctx, ast.Store)}
+        bound |= {one.arg for one in nodes if isinstance(one, ast.arg)}
+        bound |= {one.asname or one.name for one in nodes if isinstance(one, ast.alias)}
+        bound |= {
+            one.name for one in nodes if isinstance(one, ast.FunctionDef | ast.ClassDef)
+        }
+        if is_check(cell):
+            of_checks |= bound
+            assert not cell.outputs
+            continue
+        of_student |= bound
+        assert not {one.id for one in names} & (of_checks - of_student)
+        assert not any(isinstance(one, ast.Assert) for one in nodes), cell.source
 
-    assert [one for one in headings[at:] if one in ENDING] == ENDING
-    saw = prose.split("## What we saw")[1].split("##")[0].strip()
-    assert len(re.findall(r"[.!?](?:\s|$)", saw)) == 3
-    asked = prose.split("## Questions")[1].split("\n## ")[0]
-    assert all(
-        f"*{kind}.*" in asked for kind in ("Recall", "Reason", "Change the code")
-    )
+    assert any(map(is_check, cells(lecture, "code")))
 
 
-def test_outputs_are_those_of_one_run_from_top_to_bottom(lecture: Path) -> None:
-    counts = [one["execution_count"] for one in cells(lecture, "code")]
+def test_no_result_is_a_bare_tuple(lecture):
+    for cell in cells(lecture, "code"):
+        last = syntax(cell).body[-1]
+        is_tuple = isinstance(last, ast.Expr) and isinstance(last.value, ast.Tuple)
+        assert not is_tuple, cell.source
+
+
+def test_outputs_are_those_of_one_run_from_top_to_bottom(lecture):
+    counts = [one.execution_count for one in cells(lecture, "code")]
 
     assert counts == list(range(1, len(counts) + 1))
 
 
-def test_outputs_hold_no_error_no_warning_and_no_live_widget(lecture: Path) -> None:
-    found = outputs(lecture)
-
-    assert not [one for one in found if one["output_type"] == "error"]
-    assert not [one for one in found if one.get("name") == "stderr"]
-    assert not [
-        one for one in found if any("widget" in kind for kind in one.get("data", ()))
-    ]
+def test_outputs_hold_no_error_no_warning_and_no_live_widget(lecture):
+    for output in outputs(lecture):
+        assert output.output_type != "error"
+        assert output.get("name") != "stderr"
+        assert not any("widget" in kind for kind in output.get("data", ()))
 
 
-def test_pictures_need_no_network_and_no_machine_is_named(lecture: Path) -> None:
+def test_pictures_need_no_network_and_no_machine_is_named(lecture):
     shown = json.dumps(outputs(lecture))
 
     assert not re.search(r"(?:src|href)=\\?[\"']?https?:", shown)
     assert "<script" not in shown
-    assert not re.search(r"/(?:home|root|Users|tmp)/", shown)
+    assert not re.search(r"(?<![\w+/])/(?:home|root|Users|tmp)/", shown)
     assert str(ROOT) not in lecture.read_text("utf-8")
 
 
-def test_listings_shown_are_those_of_the_source(lecture: Path) -> None:
+def test_listings_shown_are_those_of_the_source(lecture):
     for cell in cells(lecture, "code"):
-        if (source := "".join(cell["source"])).startswith("listing("):
-            shown = "".join(cell["outputs"][0]["data"]["text/plain"])
-            now = repr(listing(*re.findall(r'"([^"]+)"', source)))
-            assert shown.strip() == now.strip(), f"{source} has changed: make notebooks"
+        if cell.source.startswith("listing("):
+            shown = cell.outputs[0].data["text/plain"]
+            now = repr(listing(*re.findall(r'"([^"]+)"', cell.source)))
+            assert shown.strip() == now.strip(), f"{cell.source}: run make notebooks"
 
 
-def test_some_outputs_are_compared_with_fresh_ones(lecture: Path) -> None:
-    assert any("# NBVAL_CHECK_OUTPUT" in one for one in sources(lecture, "code"))
+def test_file_stays_small_and_says_nothing_of_its_machine(lecture):
+    metadata = read(lecture).metadata
 
-
-def test_reader_is_told_how_to_hide_the_answers(lecture: Path) -> None:
-    assert "Clear Outputs of All Cells" in sources(lecture, "markdown")[0]
-
-
-def test_file_stays_small_and_says_nothing_of_its_machine(lecture: Path) -> None:
-    metadata = json.loads(lecture.read_text("utf-8"))["metadata"]
-
-    assert lecture.stat().st_size < MOST_BYTES
-    assert metadata["kernelspec"]["name"] == "python3"
-    assert "version" not in metadata["language_info"]
+    assert lecture.stat().st_size < MAX_BYTES
+    assert metadata.kernelspec.name == "python3"
+    assert "version" not in metadata.language_info

@@ -1,0 +1,241 @@
+"""Explore: sliders that run an experiment again and redraw its plot."""
+
+from __future__ import annotations
+
+import inspect
+import math
+import threading
+from collections.abc import Callable, Iterable
+from html import escape
+from itertools import product
+from typing import Any
+
+from p2pkit.classroom.experiments import reporting
+from p2pkit.classroom.widgets import output
+from p2pkit.core.libraries import load
+
+Position = tuple[int, ...]
+"""For each slider, the index of its value."""
+
+MAX_CACHED = 256
+"""Maximum plots kept per widget, at about 50 KB each."""
+MAX_SITE_FRAMES = 36
+"""Maximum combinations precomputed for a site; beyond it one slider moves at a time."""
+
+_SLIDE = (
+    "const all=[...this.querySelectorAll('input')],"
+    "find=()=>this.querySelector(`[data-at='${all.map(s=>s.value)}']`);"
+    "if(!find())for(const s of all)if(s!==event.target)s.value=s.defaultValue;"
+    "for(const f of this.querySelectorAll('[data-at]'))f.hidden=f!==find();"
+    "for(const s of all){const t=s.dataset.labels.split('\\n')[s.value];"
+    "s.nextElementSibling.textContent=t;s.setAttribute('aria-valuetext',t)}"
+)
+
+
+class Explore:
+    """Show a plot with a slider for each of its parameters.
+
+    A slider's move runs `draw` in a background thread. Plots are cached. Runs made
+    with `each` or `sweep` move a progress bar, and stop when a slider moves again.
+
+    Parameters
+    ----------
+    draw : callable
+        ``draw(ax, **values)`` runs the experiment and draws on the matplotlib axes
+        `ax`, without ``pyplot``. For several panels, call ``ax.remove()`` and use
+        ``figure.subplots`` of the figure that it had.
+    **sliders : iterable
+        The values of each parameter. A slider starts at the parameter's default in
+        `draw`, or else at its first value.
+
+    Raises
+    ------
+    ValueError
+        If a slider has no values, lacks its default, or is no parameter of `draw`.
+    """
+
+    def __init__(self, draw: Callable[..., object], /, **sliders: Iterable[Any]):
+        self.draw = draw
+        self.sliders = {name: list(values) for name, values in sliders.items()}
+        self.start = _start(draw, self.sliders)
+        self._cache: dict[Position, str] = {}
+
+    def __repr__(self) -> str:
+        return f"Explore: {', '.join(self.sliders)}"
+
+    def _ipython_display_(self) -> None:
+        output.display(repr(self), self.static_html, self.site_html, self.widget)
+
+    def values(self, position: Position) -> dict[str, Any]:
+        """Return the parameters at a position of the sliders."""
+        pairs = zip(self.sliders.items(), position, strict=True)
+        return {name: values[index] for (name, values), index in pairs}
+
+    def moves(self) -> list[Position]:
+        """Return the positions that one slider's move reaches from the start."""
+        return [
+            (*self.start[:slider], index, *self.start[slider + 1 :])
+            for slider, values in enumerate(self.sliders.values())
+            for index in range(len(values))
+            if index != self.start[slider]
+        ]
+
+    def plot(self, position: Position) -> str:
+        """Return the plot at a position as HTML, from the cache if it is there."""
+        if position not in self._cache:
+            figure = load("matplotlib.figure", "view").Figure((7.0, 3.4), dpi=100)
+            self.draw(figure.subplots(), **self.values(position))
+            if len(self._cache) >= MAX_CACHED:
+                del self._cache[next(iter(self._cache))]
+            self._cache[position] = output.image(figure)
+        return self._cache[position]
+
+    def widget(self) -> Any:
+        """Return the live form."""
+        return _Live(self).box
+
+    def static_html(self) -> str:
+        """Return the form without scripts: the plot at the start, and the ranges."""
+        start = self.values(self.start)
+        ranges = "; ".join(
+            f"{name} = {_label(start[name])} ({', '.join(map(_label, values))})"
+            for name, values in self.sliders.items()
+        )
+        said = f"<p><b>Explore.</b> Run this cell for sliders: {escape(ranges)}.</p>"
+        return output.framed("explore", said + self.plot(self.start))
+
+    def site_html(self) -> str:
+        """Return the form for a page without a kernel: sliders over stored plots."""
+        sizes = [len(values) for values in self.sliders.values()]
+        is_whole = math.prod(sizes) <= MAX_SITE_FRAMES
+        positions = (
+            product(*map(range, sizes)) if is_whole else [self.start, *self.moves()]
+        )
+        frames = "".join(
+            f'<div data-at="{",".join(map(str, one))}"'
+            f"{'' if one == self.start else ' hidden'}>{self.plot(one)}</div>"
+            for one in positions
+        )
+        controls = "".join(
+            _range_input(name, [escape(_label(one)) for one in values], index)
+            for (name, values), index in zip(
+                self.sliders.items(), self.start, strict=True
+            )
+        )
+        hint = "Move a slider." if is_whole else "On this page, one moves at a time."
+        form = f'<form autocomplete="off" oninput="{_SLIDE}">{controls}{frames}</form>'
+        return output.framed("explore", f"<p><b>Explore.</b> {hint}</p>{form}")
+
+
+class _StaleError(Exception):
+    """A slider has moved since this run began."""
+
+
+class _Live:
+    """The sliders of an `Explore`, and the thread that follows them."""
+
+    def __init__(self, explore: Explore) -> None:
+        widgets = load("ipywidgets", "notebook")
+        self._explore = explore
+        self._lock = threading.Lock()
+        self._is_running = False
+        width = f"{max(map(len, explore.sliders)) + 2}ch"
+        self._sliders = [
+            widgets.SelectionSlider(
+                options=[(_label(one), i) for i, one in enumerate(values)],
+                value=index, description=name, style={"description_width": width},
+                layout={"width": "32em", "max_width": "95%"},
+            )
+            for (name, values), index in zip(
+                explore.sliders.items(), explore.start, strict=True
+            )
+        ]  # fmt: skip
+        self._bar = widgets.FloatProgress(
+            max=1, description="running", layout={"visibility": "hidden"}
+        )
+        self._plot = widgets.HTML(explore.plot(explore.start))
+        for slider in self._sliders:
+            slider.observe(self._on_move, "value")
+        self.box = output.column("explore", [*self._sliders, self._bar, self._plot])
+
+    def _position(self) -> Position:
+        return tuple(slider.value for slider in self._sliders)
+
+    def _on_move(self, _: object) -> None:
+        with self._lock:
+            if not self._is_running:
+                self._is_running = True
+                threading.Thread(target=self._follow, daemon=True).start()
+
+    def _follow(self) -> None:
+        """Run until the plot is that of the sliders' position."""
+        while True:
+            position = self._position()
+            self._bar.value, self._bar.layout.visibility = 0, "visible"
+            html = self._run(position)
+            with self._lock:
+                if html is not None and position == self._position():
+                    self._plot.value = html
+                    self._bar.layout.visibility = "hidden"
+                    self._is_running = False
+                    return
+
+    def _run(self, position: Position) -> str | None:
+        def report(share: float) -> None:
+            if position != self._position():
+                raise _StaleError
+            self._bar.value = share
+
+        try:
+            with reporting(report):
+                return self._explore.plot(position)
+        except _StaleError:
+            return None
+        except Exception as error:  # noqa: BLE001 - a thread has no cell to raise in
+            values = self._explore.values(position)
+            reason = f"The run with {values} failed: {type(error).__name__}: {error}"
+            return f'<pre role="alert">{escape(reason)}</pre>'
+
+
+def _start(draw: Callable[..., object], sliders: dict[str, list[Any]]) -> Position:
+    signature = inspect.signature(draw)
+    if not sliders:
+        reason = "Explore needs a slider; pass its values, such as k=[2, 4, 8]"
+        raise ValueError(reason)
+    try:
+        signature.bind("ax", **sliders)
+    except TypeError as error:
+        reason = (
+            f"Explore cannot call a function of {signature} with axes and the sliders "
+            f"{list(sliders)}: {error}; define it as draw(ax, {', '.join(sliders)})"
+        )
+        raise ValueError(reason) from None
+    defaults = {
+        name: one.default
+        for name, one in signature.parameters.items()
+        if one.default is not one.empty
+    }
+    for name, values in sliders.items():
+        if not values:
+            reason = f"the slider {name} has no values; pass a list of them"
+            raise ValueError(reason)
+        if defaults.setdefault(name, values[0]) not in values:
+            reason = (
+                f"the default {name}={defaults[name]!r} is not among the slider's "
+                f"values {values}; add it, or change the default"
+            )
+            raise ValueError(reason)
+    return tuple(values.index(defaults[name]) for name, values in sliders.items())
+
+
+def _label(value: object) -> str:
+    return f"{value:g}" if isinstance(value, float) else str(value)
+
+
+def _range_input(name: str, labels: list[str], index: int) -> str:
+    return (
+        f'<label>{escape(name)} <input type="range" min="0" max="{len(labels) - 1}" '
+        f'value="{index}" data-labels="{"&#10;".join(labels)}" '
+        f'aria-valuetext="{labels[index]}"> <output>{labels[index]}</output>'
+        "</label><br>"
+    )

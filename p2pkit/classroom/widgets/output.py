@@ -1,0 +1,92 @@
+"""What both widgets put into a cell: HTML pieces, and the choice among three forms.
+
+A reader with a kernel gets ipywidgets. A program that runs the notebook (nbval,
+nbconvert) gets HTML without scripts, which GitHub and an untrusted notebook show too.
+With ``P2PKIT_SITE=1`` that HTML is interactive by itself, for a site without a kernel.
+"""
+
+from __future__ import annotations
+
+import io
+import os
+import sys
+from base64 import b64encode
+from collections.abc import Callable
+from html import escape
+from typing import TYPE_CHECKING, Any
+
+from p2pkit.core.libraries import load
+from p2pkit.view.live import has_front_end
+from p2pkit.view.stills import notebook
+
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
+
+SITE_VARIABLE = "P2PKIT_SITE"
+BORDER = "3px solid #31688e"
+PADDING = "4px 12px"
+
+
+def display(
+    text: str,
+    static: Callable[[], str],
+    site: Callable[[], str],
+    live: Callable[[], Any],
+) -> None:
+    """Show the form that fits the reader; `text` is for those without HTML."""
+    html = site() if os.environ.get(SITE_VARIABLE) == "1" else static()
+    bundle = {"text/plain": text, "text/html": html}
+    shell = notebook()
+    if shell is not None and has_front_end(shell):
+        bundle = {**live()._repr_mimebundle_(), **bundle}
+    load("IPython.display", "notebook").display(bundle, raw=True)
+
+
+def framed(kind: str, html: str) -> str:
+    """Return HTML with the bar at its left that marks a widget."""
+    style = f"border-left:{BORDER};padding:{PADDING}"
+    return f'<div class="p2pkit-{kind}" style="{style}">{html}</div>'
+
+
+def column(kind: str, children: list[Any]) -> Any:
+    """Return ipywidgets one below the other, with the same bar as `framed`."""
+    layout = {"border_left": BORDER, "padding": PADDING}
+    box = load("ipywidgets", "notebook").VBox(children, layout=layout)
+    return box.add_class(f"p2pkit-{kind}")
+
+
+def prose(html: str = "") -> Any:
+    """Return an HTML widget that is set like a Markdown cell."""
+    widget = load("ipywidgets", "notebook").HTML(html)
+    return widget.add_class("jp-RenderedHTMLCommon")
+
+
+def markdown(text: str) -> str:
+    """Render Markdown; HTML in it stays text."""
+    parser = load("markdown_it", "notebook").MarkdownIt("commonmark", {"html": False})
+    return f'<div style="line-height:1.5">{parser.enable("table").render(text)}</div>'
+
+
+def image(figure: Figure) -> str:
+    """Return a figure as an ``<img>`` whose alternative text is its titles."""
+    png = io.BytesIO()
+    figure.savefig(png, format="png", bbox_inches="tight", facecolor="white")
+    titles = [ax.get_title(loc) for ax in figure.axes for loc in ("left", "center")]
+    alt = escape("; ".join(filter(None, [figure.get_suptitle(), *titles])) or "plot")
+    source = f"data:image/png;base64,{b64encode(png.getvalue()).decode()}"
+    return f'<img src="{source}" alt="{alt}" style="max-width:100%">'
+
+
+def as_html(value: Any) -> str:
+    """Return a plot, a table, a still, a text or a list of these as HTML."""
+    if isinstance(value, list | tuple):
+        return "".join(as_html(one) for one in value)
+    if isinstance(value, str):
+        return f"<pre>{escape(value)}</pre>"
+    if hasattr(value, "_repr_html_") and (html := value._repr_html_()):
+        return str(html)
+    if hasattr(figure := getattr(value, "figure", value), "savefig"):
+        if pyplot := sys.modules.get("matplotlib.pyplot"):
+            pyplot.close(figure)  # or Jupyter would show it at the end of the cell
+        return image(figure)
+    return f"<pre>{escape(repr(value))}</pre>"

@@ -1,0 +1,53 @@
+"""Read a lecture's source, and make the copy of it that tests run."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from textwrap import dedent
+
+import nbformat
+
+ROOT = Path(__file__).parents[2]
+LECTURES = sorted((ROOT / "notebooks").glob("*.ipynb"))
+STORED_SEED = 7
+OTHER_SEEDS = (1, 2, 3, 4)
+
+SOLUTION = re.compile(r"<details>\s*<summary>Solution</summary>(.*?)</details>", re.S)
+CODE = re.compile(r"^ *```python\n(.*?)^ *```|<!-- check\n(.*?)-->", re.S | re.M)
+
+
+def read(lecture: Path) -> nbformat.NotebookNode:
+    return nbformat.read(lecture, as_version=4)
+
+
+def cells(lecture: Path, kind: str) -> list[nbformat.NotebookNode]:
+    return [one for one in read(lecture).cells if one.cell_type == kind]
+
+
+def is_check(cell: nbformat.NotebookNode) -> bool:
+    return "check" in cell.metadata.get("tags", ())
+
+
+def solutions(lecture: Path) -> list[str]:
+    """Return the code of each folded solution with its checks; empty if it has none."""
+    prose = "\n".join(one.source for one in cells(lecture, "markdown"))
+    return [
+        "\n".join(dedent(code or check) for code, check in CODE.findall(folded))
+        for folded in SOLUTION.findall(prose)
+    ]
+
+
+def under_test(lecture: Path, seed: int) -> nbformat.NotebookNode:
+    """Return a lecture with this seed, followed by the code of its solutions."""
+    book = read(lecture)
+    code = [one for one in book.cells if one.cell_type == "code"]
+    code[0].source, count = re.subn(
+        rf"(?m)^SEED = {STORED_SEED}\b", f"SEED = {seed}", code[0].source
+    )
+    assert count == 1, f"{lecture.name} does not set SEED in its first code cell"
+    if seed != STORED_SEED:
+        for cell in code:
+            cell.source = cell.source.replace("# NBVAL_CHECK_OUTPUT\n", "")
+    book.cells += [nbformat.v4.new_code_cell(one) for one in solutions(lecture) if one]
+    return book
