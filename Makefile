@@ -17,7 +17,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 # One core each: nothing here measures processes or wall time. The longest come first.
 LAB_TESTS := $(wildcard tests/labs)
-PARALLEL_TESTS := $(wildcard tests/sim tests/unit tests/property tests/contract tests/notebooks) p2pkit
+PARALLEL_TESTS := $(wildcard tests/sim tests/unit tests/property tests/contract tests/notebooks tests/package) p2pkit
 # Processes and sockets mostly wait, so three files at a time. Those that hold a time
 # against a law want the whole machine.
 ALONE_TESTS := $(wildcard $(addprefix tests/cluster/test_,broadcast.py gossip.py sizes.py \
@@ -33,7 +33,7 @@ LABS := $(wildcard labs/*.ipynb)
 SOLVED_LABS := $(wildcard labs/source/*/*.ipynb)
 NBVAL := -n 3 --dist loadfile --nbval-lax --nbval-current-env --nbval-cell-timeout=120 --timeout=240
 
-.PHONY: help env lab nbgrader test test-waiting test-computing course thorough quick lint types house fmt notebooks browser docs bench clean
+.PHONY: wheel-test help env lab nbgrader test test-waiting test-computing course thorough quick lint types house fmt notebooks browser docs bench clean
 
 help:
 	@echo "make lab        JupyterLab on lectures and labs (ARGS=--no-browser is passed on)"
@@ -54,12 +54,12 @@ $(BIN)/pip:
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "p2pkit needs Python 3.11 or newer: make PYTHON=python3.12")'
 	$(PYTHON) -m venv $(VENV)
 
-$(VENV)/.dev: pyproject.toml constraints.txt | $(BIN)/pip
+$(VENV)/.student $(VENV)/.dev: $(VENV)/.%: pyproject.toml constraints.txt | $(BIN)/pip
 	@echo "Installing into $(VENV): about a minute, once."
 	@$(PIP_INSTALL) --upgrade pip    # installs twice as fast as the one Python 3.11 brings
-	$(PIP_INSTALL) -e '.[dev]'
+	$(PIP_INSTALL) -e '.[$*]'
 	@$(COMPILE) $(VENV)/lib p2pkit || true    # some packages ship templates that do not compile
-	@touch $@
+	@touch $@ $(VENV)/.student
 
 $(VENV)/.docs $(VENV)/.bench: $(VENV)/.%: $(VENV)/.dev
 	$(PIP_INSTALL) -e '.[$*]'
@@ -76,7 +76,7 @@ $(VENV)/.nbgrader: $(VENV)/.dev
 
 # --- daily ------------------------------------------------------------------------
 
-lab: env
+lab: $(VENV)/.student
 	$(BIN)/p2pkit lab $(ARGS)
 
 test: env
@@ -106,6 +106,10 @@ thorough: nbgrader course
 	$(BIN)/pytest $(NBVAL) $(SOLVED_LABS)
 
 nbgrader: $(VENV)/.nbgrader
+
+# Installs the wheel into an empty environment, so it needs the package index.
+wheel-test: env
+	$(BIN)/pytest -m installs tests/package
 
 quick: env
 	$(BIN)/pytest -n 2 $(PARALLEL_TESTS)

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from p2pkit.observe import check
     from p2pkit.view import watch
 
-__version__ = "0.1.0"
+__version__ = "0.2.0"
 __all__ = ["Cluster", "DaskLauncher", "__version__", "check", "watch"]
 
 __getattr__, __dir__, _ = lazy_loader.attach(

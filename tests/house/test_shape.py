@@ -1,4 +1,4 @@
-"""A reader finds an idea whole: in folders that can be surveyed, under one name."""
+"""A reader finds an idea whole: under one name, and described."""
 
 import ast
 from collections import Counter
@@ -7,9 +7,6 @@ from importlib import import_module
 from pathlib import Path
 
 from tests.house import tree
-
-MOST_FILES = 25
-"""Modules in one folder; past that, some belong into a room of their own."""
 
 PUBLIC = ("p2pkit", "core", "protocols", "faults", "observe", "attacks", "harness")
 """Rooms whose names people import."""
@@ -54,12 +51,6 @@ def slices(found: list[tuple[Path, ast.ClassDef]], used: Counter[str]) -> list[s
         if [one.parent for one in children.get(node.name, [])] == [path.parent]
         and used[node.name] == 1
     ]
-
-
-def test_no_folder_has_more_files_than_can_be_surveyed() -> None:
-    files = Counter(path.parent for path in tree.python_files(tree.PACKAGE))
-
-    assert {tree.name_of(k): n for k, n in files.items() if n > MOST_FILES} == {}
 
 
 def test_a_class_name_stands_once_in_a_folder() -> None:

@@ -15,11 +15,11 @@ from p2pkit.observe.capture.packets import Packets
 from tests.walls import needs_walls
 
 ROOT = Path(__file__).parents[2]
-STORED = ROOT / "tests/data/stored-0.1.0"
+STORED = ROOT / "labs/source/stored-0.1.0"  # a solved lab, so kept from students
 
 
 def test_a_capture_opens_with_its_ledger() -> None:
-    packets = Packets.open(STORED / "capture.pcapng")
+    packets = Packets.open(ROOT / "tests/data/stored-0.1.0/capture.pcapng")
 
     assert len(packets) == 28
     assert packets.ledger().residue_bytes == 0

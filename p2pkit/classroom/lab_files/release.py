@@ -553,8 +553,9 @@ class Course:
         """
         if not self.slugs:
             reason = (
-                f"{self.root} has no labs: there is no {self.root / SOURCE} with labs "
-                f"in it, seen from {Path.cwd()}. Go where it is, or say --course FOLDER"
+                f"{self.root} has no labs: {self.root / SOURCE} is missing or empty, "
+                f"seen from {Path.cwd()}. The installed package holds no solutions: "
+                "clone the p2pkit repository and pass its labs folder with --course"
             )
             raise LabError(reason)
         return self.slugs

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from tests.labs.cheats.making import Cheat, bytes_of, cell, solved
 
 SHOUTS = """
@@ -46,12 +48,10 @@ class Repair(Repair):
     def pick(self, count=1):
         return random.sample(self.view, min(count, len(self.view)))
 """
-ANSWERS_DIGESTS = """            if rumor not in theirs:
-                self.ctx.send(sender, tell)
-        missing = tuple(rumor for rumor in theirs if rumor not in self.known)
-        if missing:
-            self.ctx.send(sender, Want(missing))
-"""
+ANSWERS_DIGESTS = re.search(
+    r"(?s) +if rumor not in theirs:.*?Want\(missing\)\)\n",
+    cell(solved(), "repair").source,
+)[0]
 SUSPECTS = """self.on_news(News(peer, "suspect", self.belief(peer).incarnation))"""
 LOOKS = "        def then(closest, value):"
 

@@ -320,12 +320,18 @@ def overrides(subject: Subject, case: Case) -> Verdict:
     return Verdict(findings, case.seed)
 
 
+WINS = {
+    ("alive", "alive"): ">", ("alive", "suspect"): ">",
+    ("suspect", "alive"): ">=", ("suspect", "suspect"): ">",
+    ("dead", "alive"): "<=>", ("dead", "suspect"): "<=>",
+}  # fmt: skip
+"""The lab's table: (new state, old state) -> how the incarnations may compare."""
+
+
 def _wins(new: News, old: News) -> bool:
-    if old.state == "dead" or new.state == "dead":
-        return old.state != "dead"
-    if new.state == "suspect" and old.state == "alive":
-        return new.incarnation >= old.incarnation
-    return new.incarnation > old.incarnation
+    ahead = new.incarnation - old.incarnation
+    order = ">" if ahead > 0 else "<" if ahead < 0 else "="
+    return order in WINS.get((new.state, old.state), "")
 
 
 @check(

@@ -20,12 +20,12 @@ ROOT = Path(__file__).parents[4]
 
 OWN = """
 def hear(self, news):
-    rumor = rumor_id(news.body)
-    if rumor in self.known:
-        return False
-    self.known[rumor] = Tell(news.body, news.hops + 1)
-    self.hot[rumor] = 0
-    return True
+    rumor = checksum(news.text)
+    while len(self.log) > 100:
+        self.log.pop(0)
+    self.log.append((rumor, news.sender, self.clock + 1))
+    self.pending[rumor] = 0
+    return rumor not in self.muted
 """
 OTHER = """
 def hear(self, tell):

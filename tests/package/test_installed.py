@@ -1,0 +1,83 @@
+"""The wheel works in an empty environment, away from the checkout."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+from urllib.request import urlopen
+
+import pytest
+
+from tests.house import tree
+from tests.solutions import files_in, leaks
+
+pytestmark = [pytest.mark.installs, pytest.mark.timeout(900)]
+ENVIRONMENT = {k: v for k, v in os.environ.items() if not k.startswith("PYTHON")}
+
+
+@pytest.fixture(scope="module")
+def installed(wheel, tmp_path_factory):
+    """The `bin` folder of a new environment with the wheel and its student extra."""
+    folder = tmp_path_factory.mktemp("environment")
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
+    pip = [sys.executable, "-m", "pip", "--python", folder / "bin/python", "install"]
+    pins = ["-q", "--no-compile", "-c", tree.ROOT / "constraints.txt"]
+    subprocess.run([*pip, *pins, f"{wheel}[student]"], check=True, env=ENVIRONMENT)
+    return folder / "bin"
+
+
+def test_the_readmes_example_runs(installed, tmp_path):
+    readme = (tree.ROOT / "README.md").read_text("utf-8")
+    example = re.search(r"```python\n(.*?)```", readme, re.S)[1]
+    (tmp_path / "example.py").write_text(example, "utf-8")
+
+    run = subprocess.run(
+        [installed / "python", "example.py"],
+        cwd=tmp_path,
+        env=ENVIRONMENT | {"BROWSER": "true"},
+        capture_output=True,
+        text=True,
+    )
+
+    assert run.returncode == 0, run.stderr
+    assert "hello" in run.stdout
+
+
+def test_lab_serves_the_students_copy_of_the_course(installed, tmp_path):
+    options = ["--no-browser", "--ip=127.0.0.1", "--IdentityProvider.token=secret"]
+    with subprocess.Popen(
+        [installed / "p2pkit", "lab", *options],
+        cwd=tmp_path,
+        env=ENVIRONMENT,
+        stderr=subprocess.PIPE,
+        text=True,
+    ) as server:
+        try:
+            found = (re.search(r"http://127.0.0.1:\d+", one) for one in server.stderr)
+            address = next(filter(None, found))[0]
+            with urlopen(f"{address}/api/contents/?token=secret") as reply:
+                shown = {one["name"] for one in json.load(reply)["content"]}
+            with urlopen(f"{address}/api/contents/labs?token=secret") as reply:
+                labs = {one["name"] for one in json.load(reply)["content"]}
+        finally:
+            server.terminate()
+            server.communicate()
+
+    assert {"lectures", "labs"} <= shown
+    assert "lab1_gossip.ipynb" in labs
+    assert list(tmp_path.glob("p2pkit-course/lectures/*/*start_here.ipynb"))
+    assert leaks(files_in(tmp_path)) == []
+
+
+def test_a_teacher_is_told_where_the_lab_sources_are(installed, tmp_path):
+    run = subprocess.run(
+        [installed / "p2pkit", "labs", "list"],
+        cwd=tmp_path,
+        env=ENVIRONMENT,
+        capture_output=True,
+        text=True,
+    )
+
+    assert run.returncode != 0
+    assert "clone the p2pkit repository" in " ".join(run.stderr.split())
