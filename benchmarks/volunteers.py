@@ -9,7 +9,7 @@ from benchmarks.report import figure, line
 from p2pkit import volunteers
 from p2pkit.classroom.boinc import vote
 from p2pkit.protocols.boinc.config import MEAN_GFLOPS
-from p2pkit.protocols.boinc.replication import wrong_odds
+from p2pkit.protocols.boinc.replication import wrong_probability
 
 UNITS, ERROR = 30_000, 0.2
 """At a quorum of 4, a tenth of the rate is then three standard errors."""
@@ -20,12 +20,12 @@ HOUR_S = 3600.0
 def votes() -> None:
     """Hold majorities against the closed form, and other rules against majorities."""
     for quorum in (1, 2, 3, 4):
-        law = wrong_odds(ERROR, quorum)
-        got = vote(UNITS, quorum=quorum, colluding=1, lie_odds=ERROR)
+        law = wrong_probability(ERROR, quorum)
+        got = vote(UNITS, quorum=quorum, colluding=1, lie_probability=ERROR)
         said, ok = f"{got.wrong:.4f} at {got.cost:.2f}", abs(got.wrong / law - 1) <= 0.1
         figure(f"wrong, quorum {quorum}", f"{law:.4f} +- 10 %", said, ok=ok)
     for quorum in (2, 3, 4):
-        law = wrong_odds(ERROR, quorum)
+        law = wrong_probability(ERROR, quorum)
         got = vote(10_000, quorum=quorum, colluding=ERROR, adaptive=True)
         said, ok = f"{got.wrong:.4f} at {got.cost:.2f}", got.wrong <= law
         name = f"wrong, adaptive, quorum {quorum}"
@@ -33,9 +33,14 @@ def votes() -> None:
     for settings in (
         {"colluding": ERROR},
         {"lying": ERROR},
-        {"colluding": 1, "lie_odds": ERROR, "adaptive": True},
-        {"colluding": ERROR, "honest_for": 20, "lie_odds": 0.5, "adaptive": True},
-        {"colluding": ERROR, "quorum": 1, "spot_odds": 0.05},
+        {"colluding": 1, "lie_probability": ERROR, "adaptive": True},
+        {
+            "colluding": ERROR,
+            "honest_for": 20,
+            "lie_probability": 0.5,
+            "adaptive": True,
+        },
+        {"colluding": ERROR, "quorum": 1, "spot_probability": 0.05},
         {"platforms": 3},
         {"platforms": 3, "homogeneous": True},
     ):

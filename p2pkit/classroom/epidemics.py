@@ -110,8 +110,8 @@ def naive(
     `seed`, `sites`, `links`: as for `rumor`. `tellings`: how many peers a site tells on
     average, where all know all.
     """
-    odds = min(1.0, tellings / max(sites - 1, 1))
-    world = World(NaiveGossip, sites, seed, links, odds=odds)
+    probability = min(1.0, tellings / max(sites - 1, 1))
+    world = World(NaiveGossip, sites, seed, links, probability=probability)
     world.nodes[0].protocol.publish(NEWS)
     heard = 0
     while world.heard > heard:

@@ -12,7 +12,7 @@ from p2pkit.classroom.boinc import vote
 from p2pkit.core import LocalProtocolError
 from p2pkit.harness.zoo import BUGS, WHOLE, without
 from p2pkit.protocols.boinc import Boinc, Refused
-from p2pkit.protocols.boinc.replication import wrong_odds
+from p2pkit.protocols.boinc.replication import wrong_probability
 from p2pkit.sim import Simulation
 from p2pkit.view.systems import boinc as pictures
 
@@ -30,16 +30,16 @@ def large(*values):
     ("quorum", "units"), [(1, 3600), (2, 8000), large(3, 15_000), large(4, 27_000)]
 )
 def test_a_majority_is_as_often_wrong_as_the_closed_form_says(quorum, units):
-    got = vote(units, quorum=quorum, colluding=1, lie_odds=0.2)
+    got = vote(units, quorum=quorum, colluding=1, lie_probability=0.2)
 
     # A tenth is three standard errors at these sizes.
-    assert got.wrong == pytest.approx(wrong_odds(0.2, quorum), rel=0.1)
+    assert got.wrong == pytest.approx(wrong_probability(0.2, quorum), rel=0.1)
     assert quorum <= got.cost <= 2 * quorum - 1
 
 
 @pytest.mark.parametrize(("units", "margin"), [(500, 0.4), large(8000, 0.1)])
 def test_so_it_is_over_the_wire(units, margin):
-    with project(20, colluding=1, lie_odds=0.2) as crowd:
+    with project(20, colluding=1, lie_probability=0.2) as crowd:
         results = crowd.map(abs, range(units))
         wrong = crowd.report().wrong(range(units))
 
@@ -50,12 +50,12 @@ def test_so_it_is_over_the_wire(units, margin):
 def test_adaptive_replication_is_as_good_for_little_more_than_one_copy():
     got = vote(4000, hosts=20, quorum=4, colluding=0.2, adaptive=True)
 
-    assert got.wrong <= wrong_odds(0.2, 4)
+    assert got.wrong <= wrong_probability(0.2, 4)
     assert got.cost <= 1.3
 
 
 def test_spot_checks_undo_all_that_a_colluding_majority_did():
-    with project(10, colluding=0.6, spot_odds=0.3, gflops=1) as crowd:
+    with project(10, colluding=0.6, spot_probability=0.3, gflops=1) as crowd:
         results, report = crowd.map(abs, range(100)), crowd.report()
 
     assert results == list(range(100))

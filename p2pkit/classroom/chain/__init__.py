@@ -2,9 +2,12 @@
 
 from p2pkit.classroom.chain.odds import (
     double_spend_odds,
+    double_spend_probability,
     double_spend_rate,
     fork_odds,
+    fork_probability,
     nakamoto_odds,
+    nakamoto_probability,
     selfish_rate,
     selfish_revenue,
 )
@@ -21,7 +24,8 @@ from p2pkit.classroom.chain.runs import (
 )
 
 __all__ = [
-    "Regtest", "double_spend", "double_spend_odds", "double_spend_rate", "eclipse",
-    "fee_market", "fork_odds", "fork_rate", "majority", "nakamoto_odds", "propagation",
+    "Regtest", "double_spend", "double_spend_odds", "double_spend_probability",
+    "double_spend_rate", "eclipse", "fee_market", "fork_odds", "fork_probability",
+    "fork_rate", "majority", "nakamoto_odds", "nakamoto_probability", "propagation",
     "race", "selfish_mining", "selfish_rate", "selfish_revenue",
 ]  # fmt: skip

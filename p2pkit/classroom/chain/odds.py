@@ -1,4 +1,4 @@
-"""The odds of forks, double spends and selfish mining: closed forms, and by dice.
+"""Forks, double spends and selfish mining: closed forms and Monte Carlo estimates.
 
 Dice decide who finds each block, and no message is sent: so a million blocks take a
 second. `share` is the attacker's part of all hash power.
@@ -15,7 +15,7 @@ from p2pkit.core import LabError
 from p2pkit.core.driver import seeded
 
 HOPELESS = 1e-9
-"""Odds of catching up at which an attacker by dice gives up."""
+"""Probability of catching up at which a simulated attacker gives up."""
 
 
 def require_share(share: float, below: float = 1.0) -> None:
@@ -25,20 +25,22 @@ def require_share(share: float, below: float = 1.0) -> None:
         raise LabError(reason)
 
 
-def fork_odds(delay_s: float, interval_s: float, miners: int | None = None) -> float:
-    """Return the odds that another of some equal miners finds a block in the delay.
+def fork_probability(
+    delay_s: float, interval_s: float, miners: int | None = None
+) -> float:
+    """Return the probability that another equal miner finds a block in the delay.
 
-    >>> round(fork_odds(12.6, 600), 4)
+    >>> round(fork_probability(12.6, 600), 4)
     0.0208
     """
     others = 1 - 1 / miners if miners else 1
     return 1 - exp(-others * delay_s / interval_s)
 
 
-def nakamoto_odds(share: float, z: int) -> float:
-    """Return the paper's odds that an attacker ever draws level, after `z` blocks.
+def nakamoto_probability(share: float, z: int) -> float:
+    """Return the paper's probability that an attacker catches up after `z` blocks.
 
-    >>> round(nakamoto_odds(0.1, 5), 7)
+    >>> round(nakamoto_probability(0.1, 5), 7)
     0.0009137
     """
     require_share(share)
@@ -48,10 +50,10 @@ def nakamoto_odds(share: float, z: int) -> float:
     return _catches_up(ahead, ratio)
 
 
-def double_spend_odds(share: float, z: int) -> float:
-    """Return the exact odds: the paper lets the `z` blocks take their mean time.
+def double_spend_probability(share: float, z: int) -> float:
+    """Return the exact probability; the paper gives the `z` blocks their mean time.
 
-    >>> round(double_spend_odds(0.1, 2), 3)
+    >>> round(double_spend_probability(0.1, 2), 3)
     0.056
     """
     require_share(share)
@@ -61,8 +63,8 @@ def double_spend_odds(share: float, z: int) -> float:
 
 
 def _catches_up(ahead: list[float], ratio: float) -> float:
-    """Weigh the gambler's ruin by the odds that the attacker has 0, 1, ... blocks."""
-    fails = (odds * (1 - ratio ** (len(ahead) - k)) for k, odds in enumerate(ahead))
+    """Weigh the gambler's ruin by the distribution of the attacker's blocks."""
+    fails = (p * (1 - ratio ** (len(ahead) - k)) for k, p in enumerate(ahead))
     return max(0.0, 1.0 - sum(fails))
 
 
@@ -118,3 +120,8 @@ def selfish_rate(
         elif theirs > own:
             own, in_own = theirs, in_theirs
     return in_theirs / max(theirs, 1)
+
+
+fork_odds = fork_probability
+nakamoto_odds = nakamoto_probability
+double_spend_odds = double_spend_probability

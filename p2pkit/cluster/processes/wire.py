@@ -220,7 +220,7 @@ CONFIG = (
     "frozen", "eq", "order", "array_like", "gc", "repr_omit_defaults", "omit_defaults",
     "forbid_unknown_fields", "weakref", "dict", "cache_hash", "tag", "tag_field",
 )  # fmt: skip
-"""What `msgspec.defstruct` takes and a struct class tells about itself."""
+"""The options of a struct class, which its `__struct_config__` reports."""
 
 _numbers: weakref.WeakKeyDictionary[type, str] = weakref.WeakKeyDictionary()
 _classes: weakref.WeakValueDictionary[str, type] = weakref.WeakValueDictionary()
@@ -231,7 +231,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
 
     def reducer_override(self, value: Any) -> Any:
         """Say how to make `value` again, where we know better."""
-        if type(value) is StructMeta and not _is_importable(value):
+        if isinstance(value, StructMeta) and not _is_importable(value):
             return _reduce(value)
         return super().reducer_override(value)
 
@@ -305,7 +305,13 @@ def _make(
     known = _classes.get(number)
     if known is not None:
         return known
-    kind = msgspec.defstruct(name.rpartition(".")[2], fields, bases=bases, **options)
+    # Not msgspec.defstruct: it fails if a base has a metaclass of its own.
+    body = {one[0]: one[2] for one in fields if one[2:]}
+    body["__annotations__"] = {one[0]: one[1] for one in fields}
+    body["__module__"] = options.pop("module")
+    kind = new_class(
+        name.rpartition(".")[2], bases, options, lambda to: to.update(body)
+    )
     kind.__qualname__ = name
     _classes[number] = kind
     _numbers[kind] = number

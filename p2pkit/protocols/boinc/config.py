@@ -6,7 +6,8 @@ from typing import Annotated, Literal
 
 from msgspec import Meta
 
-from p2pkit.core import LocalProtocolError, Settings
+from p2pkit.core import LocalProtocolError
+from p2pkit.core.aliases import OddsAliases
 
 MAX_FILE_BYTES = 2 << 20
 """Longest program, input or output: each travels in one message."""
@@ -17,12 +18,12 @@ MEAN_GFLOPS = 1 / 0.1734
 FLAWS = "slow", "lying", "colluding", "vanishing", "greedy"
 """What a volunteer is that is not ``honest``; each is a setting, a share of all."""
 
-Odds = Annotated[float, Meta(ge=0, le=1)]
+Probability = Annotated[float, Meta(ge=0, le=1)]
 Positive = Annotated[float, Meta(gt=0, le=1e9)]
 Count = Annotated[int, Meta(ge=1)]
 
 
-class BoincConfig(Settings, frozen=True, kw_only=True):
+class BoincConfig(OddsAliases, frozen=True, kw_only=True):
     """Settings of a project and of its volunteers."""
 
     # So many equal results decide a unit: the majority of 2 * quorum - 1
@@ -36,23 +37,23 @@ class BoincConfig(Settings, frozen=True, kw_only=True):
     # Whether hosts with a good record work unchecked, and those with a bad one go
     adaptive: bool = False
     trust_after: Count = 10  # confirmed results in a row, as in BOINC
-    audit_odds: Odds = 0.05  # that a trusted host's unit is replicated all the same
+    audit_probability: Probability = 0.05  # of replicating a trusted host's unit
     ban_after: Count = 3  # more results outvoted than confirmed
     # Whether all copies of a unit go to the same system and make of processor
     homogeneous: bool = False
-    spot_odds: Odds = 0.0  # that the project computes a reported result again itself
+    spot_probability: Probability = 0.0  # of the project recomputing a result
     credit: Literal["fixed", "least", "claimed"] = "fixed"
     gflop: Positive = 0.1  # estimated work of a unit; credit is counted in GFLOP too
     per_host: Annotated[int, Meta(ge=1, le=100)] = 4  # tasks at a time
     max_output_bytes: Annotated[int, Meta(ge=1, le=MAX_FILE_BYTES)] = 1 << 20
     max_hosts: Count = 100_000  # and as many accounts
 
-    slow: Odds = 0.0  # compute at a tenth of their speed
-    lying: Odds = 0.0  # each makes up wrong results of its own
-    colluding: Odds = 0.0  # all make up the same wrong result
-    vanishing: Odds = 0.0  # leave for good in the middle of a task
-    greedy: Odds = 0.0  # compute correctly, and claim ten times the work
-    lie_odds: Odds = 1.0  # that a liar or colluder lies about a task
+    slow: Probability = 0.0  # compute at a tenth of their speed
+    lying: Probability = 0.0  # each makes up wrong results of its own
+    colluding: Probability = 0.0  # all make up the same wrong result
+    vanishing: Probability = 0.0  # leave for good in the middle of a task
+    greedy: Probability = 0.0  # compute correctly, and claim ten times the work
+    lie_probability: Probability = 1.0  # of a liar or colluder lying about a task
     honest_for: Annotated[int, Meta(ge=0)] = 0  # tasks before its first lie
     platforms: Count = 1  # makes of processor; each rounds differently
     gflops: Positive | None = None  # speed of all; drawn for each if not given
@@ -62,10 +63,10 @@ class BoincConfig(Settings, frozen=True, kw_only=True):
         if round(sum(getattr(self, flaw) for flaw in FLAWS), 9) > 1:
             reason = f"the shares {', '.join(FLAWS)} add up to more than 1: lower one"
             raise LocalProtocolError(reason)
-        if self.homogeneous and self.spot_odds:
+        if self.homogeneous and self.spot_probability:
             raise LocalProtocolError(
                 "a spot check would ban honest hosts that round unlike the project's "
-                "machine: choose homogeneous or spot_odds"
+                "machine: choose homogeneous or spot_probability"
             )
 
     @property

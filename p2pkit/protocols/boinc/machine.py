@@ -23,7 +23,7 @@ LEAST_GFLOPS, MOST_GFLOPS = 0.07, 117.71  # exponential in between
 ON_HOURS = 2.964, 0.393  # Weibull: scale and shape
 OFF_HOURS = -0.586, 2.844  # log-normal: mu and sigma
 
-SLOWER, GREEDIER, LEAVE_ODDS = 10, 10, 0.25
+SLOWER, GREEDIER, LEAVE_PROBABILITY = 10, 10, 0.25
 """What the slow lose, what the greedy claim, and that a task is a vanisher's last."""
 
 
@@ -72,7 +72,7 @@ class Machine:
         return self.gflops * total_s
 
     def leaves(self) -> bool:
-        return self.kind == "vanishing" and self.rng.random() < LEAVE_ODDS
+        return self.kind == "vanishing" and self.rng.random() < LEAVE_PROBABILITY
 
     def claims_s(self, work_s: float) -> float:
         return work_s * (GREEDIER if self.kind == "greedy" else 1)
@@ -84,7 +84,7 @@ class Machine:
             output = _altered(output, lambda x: _rounded(x, self.platform))
         is_awake = self.computed > self.config.honest_for
         is_liar = is_awake and self.kind in ("lying", "colluding")
-        if not is_liar or self.rng.random() >= self.config.lie_odds:
+        if not is_liar or self.rng.random() >= self.config.lie_probability:
             return output
         off = 1 if self.kind == "colluding" else self.rng.randrange(2, 1 << 30)
         lie = _altered(output, lambda x: x + off)

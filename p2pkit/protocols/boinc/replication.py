@@ -3,7 +3,7 @@
 What it shows: a vote makes wrong results rare, at several times the work. A record of
 each host buys most of that work back, for as long as hosts stay what they were.
 Source: L. Sarmenta, "Sabotage-Tolerance Mechanisms for Volunteer Computing Systems",
-2002 (m-first voting); BOINC's adaptive replication, here with fixed odds of an audit.
+2002 (m-first voting); BOINC's adaptive replication, with a fixed audit probability.
 Read next: ``scheduler.py`` hands out the copies, ``validator.py`` counts the votes.
 """
 
@@ -58,12 +58,12 @@ def would_speed_up(unit: Unit, now_s: float, ends_s: float) -> bool:
     return len(leaders(unit)) + sooner < unit.quorum
 
 
-def wrong_odds(error: float, quorum: int) -> float:
-    """Return the odds that most of 2 * quorum - 1 results are wrong, all alike.
+def wrong_probability(error: float, quorum: int) -> float:
+    """Return the probability that most of 2 * quorum - 1 results are wrong.
 
     Examples
     --------
-    >>> [round(wrong_odds(0.2, quorum), 3) for quorum in (1, 2, 3, 4)]
+    >>> [round(wrong_probability(0.2, quorum), 3) for quorum in (1, 2, 3, 4)]
     [0.2, 0.104, 0.058, 0.033]
     """
     n = 2 * quorum - 1
@@ -80,7 +80,7 @@ def quorum_for(host: Host, config: BoincConfig, rng: Rng) -> int:
         # Who often errs has a lucky streak sooner or later: the whole record counts.
         and host.confirmed >= config.trust_after * (1 + host.outvoted)
     )
-    if config.adaptive and is_trusted and rng.random() >= config.audit_odds:
+    if config.adaptive and is_trusted and rng.random() >= config.audit_probability:
         return 1
     return config.quorum
 
@@ -100,3 +100,6 @@ def credit_for(task: Task, unit: Unit, config: BoincConfig) -> float:
             return min(one.claim for one in agreeing if one.output == unit.output)
         case "fixed":  # no word of a host enters it
             return config.gflop
+
+
+wrong_odds = wrong_probability

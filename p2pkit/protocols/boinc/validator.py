@@ -40,7 +40,10 @@ class Validator:
     def on_result(self, task: Task, claim: float) -> None:
         task.claim = claim
         unit = self.scheduler.end(task, "returned")
-        if unit.state == "open" and self.db.ctx.rng.random() < self.config.spot_odds:
+        if (
+            unit.state == "open"
+            and self.db.ctx.rng.random() < self.config.spot_probability
+        ):
             self.spot_check(unit)
         self.review(unit)
 

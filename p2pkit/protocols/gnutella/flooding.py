@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Meta
 
+from p2pkit.core.aliases import OddsAliases
 from p2pkit.protocols.gnutella.links import Link
 from p2pkit.protocols.gnutella.messages import Query, travelled
 from p2pkit.protocols.gnutella.rules import Course, Rule
@@ -22,7 +23,7 @@ from p2pkit.protocols.gnutella.rules import Course, Rule
 if TYPE_CHECKING:
     from p2pkit.protocols.gnutella.router import Router, Search
 
-Odds = Annotated[float, Meta(ge=0.0, le=1.0)]
+Probability = Annotated[float, Meta(ge=0.0, le=1.0)]
 
 
 class Everybody(Course, frozen=True):
@@ -35,28 +36,28 @@ class Everybody(Course, frozen=True):
 
 
 class Coin(Course, frozen=True):
-    """To each neighbor with the same odds, by TTL."""
+    """Probabilistic flooding: to each neighbor with the same probability, by TTL."""
 
-    odds: Odds  # chance that a link is crossed, 0 to 1
+    probability: Probability  # of crossing a link
 
     def relay(self, router: Router, link: Link, query: Query, is_news: bool) -> None:
         """Toss a coin for each neighbor, when the question is news."""
         if is_news and query.ttl > 1:
             rng = router.ctx.rng
             onward = router.onward(query, link)
-            some = [one for one in onward if rng.random() < self.odds]
+            some = [one for one in onward if rng.random() < self.probability]
             router.send(some, travelled(query))
 
 
-class Flood(Rule, frozen=True, kw_only=True):
+class Flood(Rule, OddsAliases, frozen=True, kw_only=True):
     """Ask all neighbors."""
 
     # How far the question goes; 0 stands for the servent's setting
     ttl: Annotated[int, Meta(ge=0, le=255)] = 0
-    # Chance that a servent passes it to a neighbor; whoever asks, asks all
-    odds: Odds = 1.0
+    # Probability of forwarding to each neighbor; the origin sends to all
+    probability: Probability = 1.0
 
     def begin(self, router: Router, search: Search) -> None:
-        course = Everybody() if self.odds == 1.0 else Coin(self.odds)
+        course = Everybody() if self.probability == 1.0 else Coin(self.probability)
         query = router.make(search, self.ttl or router.config.ttl, course)
         router.send(router.onward(query), query)

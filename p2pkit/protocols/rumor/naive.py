@@ -1,7 +1,7 @@
-"""Naive gossip: who hears the news tells each peer with the same odds, once.
+"""Naive gossip: a node forwards a new rumor once, to each peer with probability p.
 
-What it shows: the first idea everybody has. It cannot notice that it fails: the
-residue is decided by the odds alone, and the first sites may tell nobody at all.
+What it shows: the simplest design, which cannot notice that it fails. The residue
+depends on p alone, and the first nodes may forward to no peer at all.
 Source: a random graph of who tells whom; its giant component gives the residue,
 s = exp(-c (1 - s)) for c tellings a site (Erdos and Renyi 1960).
 Read next: ``mongering.py``, which goes on until peers say that it is no news.
@@ -64,7 +64,7 @@ class NaiveGossip(FixedView):
         if not self.memory.add(rumor):
             return
         self.ctx.emit(Learned(rumor, sender, message.hops))
-        draw, odds = self.ctx.rng.random, self.config.odds
+        draw, probability = self.ctx.rng.random, self.config.probability
         for peer in self.view:
-            if draw() < odds and peer != self.ctx.me.address:
+            if draw() < probability and peer != self.ctx.me.address:
                 self.ctx.send(peer, message.onward)

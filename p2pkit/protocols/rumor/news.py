@@ -19,8 +19,8 @@ from p2pkit.core import (
     LocalProtocolError,
     Message,
     Recent,
-    Settings,
 )
+from p2pkit.core.aliases import OddsAliases
 from p2pkit.protocols.fixed_view import RoundsConfig
 
 ID_BYTES = 16
@@ -170,16 +170,16 @@ class RumorConfig(RoundsConfig, frozen=True, kw_only=True):
     max_asks: Annotated[int, Meta(ge=1, le=65_536)] = 64
 
 
-class NaiveConfig(Settings, frozen=True, kw_only=True):
-    """What can be set about the twin.
+class NaiveConfig(OddsAliases, frozen=True, kw_only=True):
+    """Settings of `NaiveGossip`.
 
     Parameters
     ----------
-    odds : float
-        Chance of each peer to be told, once, by each site that hears the news.
+    probability : float
+        Probability with which a node forwards a new rumor to each peer, once.
     memory : int
         Rumors remembered; beyond, the oldest is forgotten.
     """
 
-    odds: Annotated[float, Meta(ge=0.0, le=1.0)] = 0.05
+    probability: Annotated[float, Meta(ge=0.0, le=1.0)] = 0.05
     memory: Annotated[int, Meta(ge=1, le=1_000_000)] = 10_000
