@@ -18,7 +18,7 @@ from collections.abc import Iterable
 from functools import cache
 from operator import attrgetter
 from pathlib import Path
-from types import CodeType, FunctionType
+from types import CodeType, FunctionType, new_class
 from typing import Any
 
 import cloudpickle  # type: ignore[import-untyped]  # ships no types
