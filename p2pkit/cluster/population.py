@@ -84,7 +84,8 @@ class Population:
     `driver`: what runs the nodes. `protocol_class`, `config`: what every node is.
     `plan`: the fault plan that the driver obeys; changed by commands. `at_once`:
     operations in flight at once when many nodes are told to do the same.
-    `sampler_class`: the driver's tap while nodes are watched.
+    `sampler_class`: the driver's tap while nodes are watched. `copy`: applied to
+    arguments and results where no process boundary copies them.
     """
 
     telemetry: Telemetry | None = None
@@ -97,7 +98,9 @@ class Population:
         plan: Plan,
         at_once: int = AT_ONCE,
         sampler_class: type[Sampler] = LossSampler,
+        copy: Callable[[Any], Any] = lambda value: value,
     ) -> None:
+        self._copy = copy
         self.driver, self.plan, self.at_once = driver, plan, at_once
         self.sampler_class = sampler_class
         self.kinds = {MAIN: Kind(protocol_class, config)}
@@ -145,12 +148,14 @@ class Population:
     def do_call(
         self, name: str, verb: str, args: tuple[Any, ...], kwargs: dict[str, Any]
     ) -> Any:
-        """Call a public verb of a node."""
-        call = getattr(self._protocol(name), verb)
-        value = self._guarded(name, call, args, kwargs)
-        if isinstance(value, Operation):
-            return self._watched(name, value)
-        return tuple(value) if hasattr(value, "__next__") else value
+        """Call a public method of a node; arguments and result pass by value."""
+        call, copy = getattr(self._protocol(name), verb), self._copy
+        value = self._guarded(name, call, copy(args), kwargs and copy(kwargs))
+        if not isinstance(value, Operation):
+            return copy(tuple(value) if hasattr(value, "__next__") else value)
+        if value.done and value.error is None:
+            return copy(value.result)
+        return self._watched(name, value)
 
     def do_kill(self, name: str) -> bytes | None:
         """End a node abruptly; return what it would find on its disk."""
@@ -195,7 +200,7 @@ class Population:
             node = self.nodes[name]
             if node.state != "dead":
                 try:
-                    inside = node.protocol.inspect() if details else None
+                    inside = self._copy(node.protocol.inspect()) if details else None
                     edges = node.protocol.neighbors()
                     maker.add(name, str(node.state), edges, node.counters, inside)
                     continue
@@ -290,8 +295,13 @@ class Population:
             waiting.pop(watched, None)
             if operation.error is not None:
                 watched.fail(operation.error)
+                return
+            try:
+                result = self._copy(operation.result)
+            except ClusterError as error:
+                watched.fail(error)
             else:
-                watched.finish(operation.result)
+                watched.finish(result)
 
         operation.then(ended)
         return watched

@@ -50,7 +50,7 @@ from p2pkit.core.context import is_verb, verbs_of
 from p2pkit.core.driver import Late
 from p2pkit.faults import Link, Rule
 from p2pkit.observe import NodeSnapshot, Snapshot, Trace, blocks
-from p2pkit.observe.history import History
+from p2pkit.observe.calls import History
 from p2pkit.observe.snapshot import total
 
 if TYPE_CHECKING:
@@ -549,11 +549,12 @@ class Run:
             if verb not in LOOKS:
                 self.history.refuse(seat.index, verb, given, reason)
             raise ClusterError(reason)
-        began_s = self.carrier.now()
+        if verb in LOOKS:
+            return self.carrier.begin(seat.host, "call", seat.name, verb, args, kwargs)
+        call = self.history.invoke(seat.index, verb, given, self.carrier.now())
         answer = self.carrier.begin(seat.host, "call", seat.name, verb, args, kwargs)
-        if verb not in LOOKS:
-            self.history.begin(seat.index, verb, given, answer, began_s)
-        return answer
+        self.history.record(call, answer)
+        return answer if self.is_virtual else _after_callbacks(answer)
 
     def bind(
         self, seat: Seat, verb: str, args: tuple[Any, ...], kwargs: dict[str, Any]
@@ -768,6 +769,24 @@ class Run:
         self.carrier.wait(futures, COMMAND_S)
         for future in futures:
             future.result()
+
+
+def _after_callbacks(answer: Future[Any]) -> Future[Any]:
+    """Return a future that completes after the callbacks that `answer` has so far.
+
+    A future wakes waiting threads before it runs its callbacks, so a caller could
+    otherwise begin its next call before the history has recorded this result.
+    """
+    later: Future[Any] = Future()
+
+    def complete(_: Future[Any]) -> None:
+        if (error := answer.exception()) is not None:
+            later.set_exception(error)
+        else:
+            later.set_result(answer.result())
+
+    answer.add_done_callback(complete)
+    return later
 
 
 @lru_cache(maxsize=256)

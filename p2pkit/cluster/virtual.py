@@ -25,6 +25,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.driver import NodeTimer
 from p2pkit.faults import Plan
+from p2pkit.observe.values import copied
 from p2pkit.sim import Simulation
 from p2pkit.sim.simulation import DEFAULT_LINK
 
@@ -84,6 +85,7 @@ class VirtualCarrier:
             plan,
             AT_ONCE,
             FlightSampler,
+            copied,
         )
 
     def begin(self, host: int, command: str, *args: Any) -> Future[Any]:

@@ -15,148 +15,18 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Hashable, Iterator, Sequence
-from concurrent.futures import Future
-from functools import partial
-from itertools import count, pairwise
+from itertools import pairwise
 from math import inf
 from operator import attrgetter
-from typing import Any, Literal, NamedTuple, Protocol
-from zlib import crc32
+from typing import Any, NamedTuple, Protocol
 
-import msgspec
-
-from p2pkit.core import LocalProtocolError, Recent
+from p2pkit.observe.calls import Call as Call
+from p2pkit.observe.calls import History as History
+from p2pkit.observe.calls import brief as brief
 from p2pkit.observe.verdict import Verdict
-
-LONG = 256
-"""Bytes and texts that are longer are kept as their beginning and a checksum."""
 
 MOST_STATES = 200_000
 """States that a search looks at before it gives up: some seconds' work."""
-
-
-class Call(msgspec.Struct, frozen=True):
-    """One call of a node's verb, as its client saw it.
-
-    Parameters
-    ----------
-    node : int
-        Whom it asked.
-    verb, args : str, tuple
-        What it asked.
-    began_s, ended_s : float
-        When, in seconds of the run; infinity while nobody knows.
-    outcome : {"ok", "failed", "unknown"}
-        A failed call surely did nothing; an unknown one may take effect at any time
-        after it began.
-    result : object
-        What came back, or the sentence that says why nothing did.
-    """
-
-    node: int
-    verb: str
-    args: tuple[Any, ...]
-    began_s: float
-    ended_s: float = inf
-    outcome: Literal["ok", "failed", "unknown"] = "unknown"
-    result: Any = None
-
-    def ended(self, at_s: float, answer: Future[Any]) -> Call:
-        """Return the same call with what became of it."""
-        return _ended(self.node, self.verb, self.args, self.began_s, at_s, answer)
-
-    def said(self) -> str:
-        """Return what was asked and answered, without the times."""
-        asked = f"n{self.node:02}.{self.verb}({', '.join(map(repr, self.args))})"
-        answer = f"-> {self.result!r}" if self.outcome == "ok" else self.outcome
-        return f"{asked} {answer}"
-
-    def __str__(self) -> str:
-        if self.began_s == -inf:
-            return f"at first {self.args[-1]!r}"
-        until = "..." if self.ended_s == inf else f"{self.ended_s:.3f}"
-        return f"{self.began_s:.3f} to {until}  {self.said()}"
-
-
-def _ended(
-    node: int, verb: str, args: tuple[Any, ...], began_s: float, at_s: float,
-    answer: Future[Any],
-) -> Call:  # fmt: skip
-    error = answer.exception()
-    if error is None:
-        return Call(node, verb, args, began_s, at_s, "ok", brief(answer.result()))
-    if isinstance(error, LocalProtocolError):
-        return Call(node, verb, args, began_s, at_s, "failed", str(error))
-    # Whoever gave up, or was killed, may have done it all the same.
-    return Call(node, verb, args, began_s, inf, "unknown", str(error))
-
-
-def brief(value: Any) -> Any:
-    """Return a value, or what stands for it in a history, which shall stay small.
-
-    Examples
-    --------
-    >>> brief(b"short"), brief(b"long " * 1000)
-    (b'short', "b'long long long l'... 5,000 long, df905fff")
-    """
-    if not isinstance(value, (bytes, str)) or len(value) <= LONG:
-        return value
-    data = value.encode(errors="replace") if isinstance(value, str) else value
-    return f"{value[:16]!r}... {len(value):,} long, {crc32(data):x}"
-
-
-class History:
-    """The calls of one run, in order of their beginnings.
-
-    Parameters
-    ----------
-    now : callable
-        The run's clock, in seconds.
-    limit : int
-        Calls kept at most; the oldest are let go.
-    """
-
-    def __init__(self, now: Callable[[], float], limit: int = 200_000) -> None:
-        self._now, self._numbers = now, count()
-        self._calls: Recent[int, Call] = Recent(limit)
-
-    def begin(
-        self,
-        node: int,
-        verb: str,
-        args: tuple[Any, ...],
-        answer: Future[Any],
-        began_s: float,
-    ) -> None:
-        """Keep a call that has begun, and what becomes of it."""
-        number, args = next(self._numbers), tuple(map(brief, args)) if args else ()
-        if answer.done():
-            call = _ended(node, verb, args, began_s, self._now(), answer)
-            self._calls.put(number, call)
-        else:
-            self._calls.put(number, Call(node, verb, args, began_s))
-            answer.add_done_callback(partial(self._on_end, number))
-
-    def refuse(self, node: int, verb: str, args: tuple[Any, ...], reason: str) -> None:
-        """Keep a call that nobody was there to hear."""
-        now_s = self._now()
-        given = tuple(map(brief, args))
-        call = Call(node, verb, given, now_s, now_s, "failed", reason)
-        self._calls.put(next(self._numbers), call)
-
-    def _on_end(self, number: int, answer: Future[Any]) -> None:
-        call = self._calls.get(number)
-        if call is not None:
-            self._calls[number] = call.ended(self._now(), answer)
-
-    def __iter__(self) -> Iterator[Call]:
-        return iter(list(self._calls.values()))  # others may call meanwhile
-
-    def __len__(self) -> int:
-        return len(self._calls)
-
-    def __repr__(self) -> str:
-        return "\n".join(map(str, self)) or "no calls"
 
 
 class Undecided(Exception):  # it is no error of anybody's

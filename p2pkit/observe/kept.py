@@ -22,7 +22,7 @@ from p2pkit.core import (
     Tally,
 )
 from p2pkit.core.events import Step, Trace, canonical, wide_number
-from p2pkit.observe.history import Call
+from p2pkit.observe.calls import Call, shown
 from p2pkit.observe.snapshot import NodeSnapshot, Snapshot
 
 if TYPE_CHECKING:
@@ -30,8 +30,9 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-FORMAT = 2
-"""Of run folders: 1 has no overlay and no calls, and does not name its format."""
+FORMAT = 3
+"""Version of run folders. 1 has no overlay, no calls and no version number; 2 has no
+sequence numbers in its calls, and abbreviates long values."""
 
 PARTS: tuple[type[msgspec.Struct], ...] = (
     Call, Contact, Counters, Edge, NodeSnapshot, Record, Snapshot, Step, Tally,
@@ -43,6 +44,12 @@ class Unread(Event, frozen=True):
 
     kind: str
     fields: tuple[Any, ...]
+
+
+class KeptHistory(tuple[Call, ...]):
+    """The calls of a stored run; `incomplete` is as in `History`."""
+
+    incomplete = ""
 
 
 class Kept:
@@ -79,7 +86,7 @@ class Kept:
                 reason = f"{path} was kept by a newer p2pkit: upgrade to open it"
                 raise ClusterError(reason)
             told = _records((path / "trace.msgpack").read_bytes())
-            is_old = self.about.get("format", 1) < FORMAT
+            is_old = self.about.get("format", 1) == 1
             end = [None, []] if is_old else _decode((path / "end.msgpack").read_bytes())
         except (OSError, ValueError, msgspec.DecodeError) as error:
             reason = f"{path} holds no run that has ended: {error}"
@@ -88,7 +95,9 @@ class Kept:
         self.trace = Trace(limit=max(1, len(told)))
         for one in told:
             self.trace.append(_revived(one, kinds))
-        self._snapshot, self.history = (_revived(one, kinds) for one in end)
+        self._snapshot, calls = (_revived(one, kinds) for one in end[:2])
+        self.history = KeptHistory(calls)
+        self.history.incomplete = "".join(end[2:])
 
     @property
     def seed(self) -> int:
@@ -143,8 +152,12 @@ def keep_end(folder: Path, snapshot: Snapshot | None, calls: Iterable[Call]) -> 
     """Write what `Kept` reads beside a trace: all nodes, and all calls."""
     nodes = [_writable(one, details=None) for one in snapshot.nodes] if snapshot else []
     end = snapshot and Snapshot(snapshot.at_s, tuple(nodes))
-    told = [_writable(one, args=(), result=repr(one.result)) for one in calls]
-    (folder / "end.msgpack").write_bytes(canonical([end, told]))
+    stored, incomplete = list[Call](), getattr(calls, "incomplete", "")
+    for call in calls:
+        stored.append(_writable(call, args=(), result=shown(call.result)))
+        if stored[-1] is not call:
+            incomplete = f"the values of {call.verb}() could not be stored"
+    (folder / "end.msgpack").write_bytes(canonical([end, stored, incomplete]))
 
 
 def _writable(value: T, **otherwise: Any) -> T:

@@ -46,6 +46,7 @@ from p2pkit.core.driver import (
     patient_collector,
 )
 from p2pkit.faults import Constant, Link, Packet, Plan, flip_one_bit
+from p2pkit.sim.storms import StormGuard
 
 KERNEL_SHARE_BYTES = 700
 """What Linux charges a receive buffer for a small datagram beside its payload."""
@@ -109,6 +110,7 @@ class Simulation:
         self.breathe: Callable[[], None] | None = None
         self._ports: dict[str, int] = {}
         self._is_running = False
+        self._storms = StormGuard()
 
     def add(
         self,
@@ -206,10 +208,11 @@ class Simulation:
         """Run until a time, or until it is done, with a breath now and then."""
         with patient_collector():
             while not is_done():
-                if not self._run(until_s, BREATH):
+                if not (events := self._run(until_s, BREATH)):
                     # Somebody else may have moved time further during a breath.
                     self.scheduler.now_s = max(until_s, self.scheduler.now_s)
                     return
+                self._storms.count(self, events)
                 if self.breathe is not None:
                     self.breathe()
 
@@ -316,6 +319,17 @@ class Scheduler:
             self._flight.append(entry)
         else:
             heappush(self._heap, entry)
+
+    @property
+    def in_flight(self) -> int:
+        """Number of pending deliveries and timers."""
+        return len(self._heap) + len(self._flight)
+
+    def next_timer(self) -> Callable[[], None] | None:
+        """Return the callback of the next event, if that is a node's timer."""
+        first = min([*self._heap[:1], *itertools.islice(self._flight, 1)], default=None)
+        timer = first and first[2]
+        return timer._call if isinstance(timer, NodeTimer) and timer._node else None
 
     def stop(self) -> None:
         """Make `run` return after what is happening now."""
