@@ -389,6 +389,10 @@ class Trace:
         """Return the records whose event is one of these types."""
         return [record for record in self if isinstance(record.event, types)]
 
+    def since(self, count: int) -> list[Record]:
+        """Return the kept records that came after the first `count` ever appended."""
+        return list(self._records)[max(0, count - self.let_go) :]
+
     def digest(self) -> str:
         """Return the SHA-256 over every record appended so far, in hexadecimal.
 

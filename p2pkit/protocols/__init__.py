@@ -1,15 +1,15 @@
-"""Floor 2: the protocols, each a listing to be read beside its paper.
+"""The protocols, each a listing to be read beside its paper.
 
-Each room is loaded when something of it is asked for: who runs Kademlia reads Kademlia.
+A folder is imported on first use, so running Kademlia loads only Kademlia.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import lazy_loader
+
+from p2pkit.protocols.registry import PROTOCOLS, describe, named
 
 if TYPE_CHECKING:
     from p2pkit.protocols.anti_entropy import AntiEntropy, AntiEntropyConfig
@@ -109,10 +109,11 @@ __all__ = [
     "UpdatesConfig",
     "Vivaldi",
     "VivaldiConfig",
+    "describe",
     "named",
 ]
 
-_ROOMS = {
+_EXPORTS = {
     "anti_entropy": ["AntiEntropy", "AntiEntropyConfig"],
     "averaging": ["PairwiseAveraging", "PushSum"],
     "bitcoin": ["Bitcoin", "BitcoinConfig"],
@@ -138,71 +139,4 @@ _ROOMS = {
     "vivaldi": ["Vivaldi", "VivaldiConfig"],
 }
 
-__getattr__, __dir__, _ = lazy_loader.attach(__name__, submod_attrs=_ROOMS)
-
-
-class _ByName(Mapping[str, type[Any]]):
-    """Classes by a name, each loaded when it is looked up."""
-
-    def __init__(self, **names: str) -> None:
-        self._names = {one.replace("_", "-"): kind for one, kind in names.items()}
-
-    def __getitem__(self, name: str) -> type[Any]:
-        found: type[Any] = __getattr__(self._names[name])
-        return found
-
-    def __iter__(self) -> Iterator[str]:
-        return iter(self._names)
-
-    def __len__(self) -> int:
-        return len(self._names)
-
-
-PROTOCOLS = _ByName(
-    anti_entropy="AntiEntropy",
-    averaging="PairwiseAveraging",
-    bitcoin="Bitcoin",
-    bittorrent="BitTorrent",
-    boinc="Boinc",
-    central_index="CentralIndex",
-    chord="Chord",
-    gnutella="Gnutella",
-    crdt="Crdt",
-    cyclon="Cyclon",
-    direct="Direct",
-    dynamo="Dynamo",
-    floodsub="Floodsub",
-    gossipsub="Gossipsub",
-    hyparview="HyParView",
-    ipfs="Ipfs",
-    kademlia="Kademlia",
-    plumtree="Plumtree",
-    rumor="Rumor",
-    serf="Serf",
-    storage="Storage",
-    stream="Stream",
-    supernodes="Supernodes",
-    swim="Swim",
-    tracker="Tracker",
-    turn="Turn",
-    updates="Updates",
-    vivaldi="Vivaldi",
-)
-"""What the command line calls each protocol."""
-
-
-def named(name: str) -> type[Any] | None:
-    """Return the protocol of the kit that somebody wrote down; None if it has none.
-
-    `name`: as on the command line, such as ``kademlia``; a class's own name; or one
-    with its module, as captures note it: that may have moved since, its room has not.
-    """
-    if name in PROTOCOLS:
-        return PROTOCOLS[name]
-    module, _, kind = name.rpartition(".")
-    if not module:
-        return __getattr__(kind) if kind in __dir__() else None
-    room = module.removeprefix(f"{__name__}.").partition(".")[0]
-    if not module.startswith(__name__) or room not in _ROOMS:
-        return None
-    return getattr(import_module(f"{__name__}.{room}"), kind, None)
+__getattr__, __dir__, _ = lazy_loader.attach(__name__, submod_attrs=_EXPORTS)

@@ -1,0 +1,162 @@
+"""Actions: a protocol's scripts and verbs, with parameters that a user can type."""
+
+from __future__ import annotations
+
+import inspect
+import math
+import typing
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, Literal
+
+from p2pkit.core import LocalProtocolError, Protocol, brief
+from p2pkit.core.context import verbs_of
+from p2pkit.core.description import Actor, Call, Description, Script, Stage
+
+TYPES: dict[Any, str] = {
+    str: "text", bytes: "text", int: "integer", float: "number", bool: "boolean",
+    Actor: "node",
+}  # fmt: skip
+"""The kind of input field for each supported annotation; a `Literal` is a choice."""
+
+REQUIRED = inspect.Parameter.empty
+
+
+@dataclass(frozen=True)
+class Parameter:
+    """One typed parameter of an action."""
+
+    name: str
+    annotation: Any
+    default: Any
+
+    @property
+    def choices(self) -> tuple[Any, ...]:
+        """The allowed values of a `Literal`; empty for other types."""
+        is_choice = typing.get_origin(self.annotation) is Literal
+        return typing.get_args(self.annotation) if is_choice else ()
+
+    def form(self) -> dict[str, Any]:
+        """Return its input field as plain data; `default` is None if it has none."""
+        default = None if self.default is REQUIRED else self.default
+        if isinstance(default, bytes):
+            default = default.decode(errors="replace")
+        kind = "choice" if self.choices else TYPES[self.annotation]
+        field = {"name": self.name, "type": kind, "default": default}
+        return field | {"choices": list(self.choices)}
+
+    def read(self, value: Any, stage: Stage) -> Any:
+        """Convert a typed or given value; raise `ValueError` with what is expected."""
+        kind, text = self.annotation, str(value)
+        if kind is str:
+            return text
+        if kind is bytes:
+            return value if isinstance(value, bytes) else text.encode()
+        if kind in (int, float):
+            try:
+                if math.isfinite(number := kind(text)):
+                    return number
+            except (ValueError, OverflowError):
+                pass  # reported below
+            raise ValueError("an integer" if kind is int else "a number")
+        options: dict[str, Any] = {str(one): one for one in self.choices}
+        if kind is bool:
+            options, text = {"true": True, "false": False}, text.lower()
+        if kind is Actor:
+            options = {one.name: stage[one.index] for one in stage.seats}
+        if text not in options:
+            expected = "a node's name" if kind is Actor else " or ".join(options)
+            raise ValueError(expected)
+        return options[text]
+
+
+@dataclass(frozen=True)
+class Action:
+    """Something that a user can have a node do."""
+
+    name: str
+    help: str
+    parameters: tuple[Parameter, ...]
+    script: Callable[..., Script]
+
+    def form(self) -> dict[str, Any]:
+        """Return its name, label, help and input fields as plain data."""
+        label = self.name.replace("_", " ").capitalize()
+        fields = [one.form() for one in self.parameters]
+        return {"name": self.name, "label": label, "help": self.help, "fields": fields}
+
+    def bind(self, node: Actor, values: Mapping[str, Any]) -> Script:
+        """Return its script for a node; raise `LocalProtocolError` for bad values."""
+        known = [one.name for one in self.parameters]
+        if unknown := [name for name in values if name not in known]:
+            takes = ", ".join(known) or "no parameters"
+            reason = f"{self.name} has no parameter {unknown[0]!r}; it takes {takes}"
+            raise LocalProtocolError(reason)
+        given = {}
+        for one in self.parameters:
+            if (value := values.get(one.name)) is None:
+                if one.default is REQUIRED:
+                    reason = f"{self.name} needs a value for {one.name}"
+                    raise LocalProtocolError(reason)
+                continue
+            try:
+                given[one.name] = one.read(value, node.stage)
+            except ValueError as error:
+                reason = f"{self.name}: {one.name} must be {error}, not {brief(value)}"
+                raise LocalProtocolError(reason) from None
+        return self.script(node, **given)
+
+
+def actions_of(kind: type[Any], description: Description) -> dict[str, Action]:
+    """Return a protocol's declared actions, or else its verbs that can be typed."""
+    if description.actions is not None:
+        return {it.name: it for it in (_action(kind, x) for x in description.actions)}
+    found = {}
+    for verb in verbs_of(kind):
+        if not hasattr(Protocol, verb) and not verb.startswith("on_"):
+            try:
+                found[verb] = _action(kind, verb)
+            except LocalProtocolError:
+                continue  # a parameter has no input field, so the verb gets no button
+    return found
+
+
+def _action(kind: type[Any], declared: Callable[..., Any] | str) -> Action:
+    name = declared if isinstance(declared, str) else declared.__name__
+    function = getattr(kind, name, None) if isinstance(declared, str) else declared
+    if not inspect.isfunction(function):
+        reason = f"{kind.__name__} declares the action {name!r} but has no such method"
+        raise LocalProtocolError(reason)
+    parameters = []
+    for one in list(inspect.signature(function).parameters.values())[1:]:
+        parameter = Parameter(one.name, _annotation(function, one), one.default)
+        is_named = one.kind in (one.POSITIONAL_OR_KEYWORD, one.KEYWORD_ONLY)
+        if is_named and (parameter.choices or parameter.annotation in TYPES):
+            parameters.append(parameter)
+        elif one.default is REQUIRED:
+            reason = (
+                f"the parameter {one.name} of the action {name} has no input field: "
+                "annotate it with str, bytes, int, float, bool, a Literal or Actor"
+            )
+            raise LocalProtocolError(reason)
+
+    def call_verb(node: Actor, /, **values: Any) -> Script:
+        result = yield Call(node.index, name, (), values)
+        return f"{node} ran {name}" + ("." if result is None else f": {brief(result)}")
+
+    first_line = (inspect.getdoc(function) or "").partition("\n")[0]
+    script = call_verb if isinstance(declared, str) else function
+    return Action(name, first_line, tuple(parameters), script)
+
+
+def _annotation(function: Callable[..., Any], parameter: inspect.Parameter) -> Any:
+    """Return a parameter's type without ``| None``, or the type of its default."""
+    try:
+        hint = typing.get_type_hints(function).get(parameter.name)
+    except NameError:  # imported for type checkers only
+        hint = None
+    if hint is None:
+        return type(parameter.default)
+    others = [one for one in typing.get_args(hint) if one is not type(None)]
+    is_optional = len(others) == 1 and type(None) in typing.get_args(hint)
+    return others[0] if is_optional else hint

@@ -1,0 +1,251 @@
+"""The director runs what a protocol declares on a cluster: actions, tables, the scene.
+
+In virtual time a run is determined by its seed and by the times at which actions began
+and the workload was paused, so replaying these reproduces any moment.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections import deque
+from collections.abc import Callable, Mapping
+from concurrent.futures import Future
+from functools import partial
+from typing import TYPE_CHECKING, Any, NamedTuple
+from weakref import WeakKeyDictionary
+
+from p2pkit.cluster.actions import actions_of
+from p2pkit.cluster.scripts import CALL_TIMEOUT_S, Running
+from p2pkit.cluster.tables import read_tables, with_names
+from p2pkit.core import (
+    Crashed,
+    Finished,
+    Heard,
+    LocalProtocolError,
+    P2PError,
+    Record,
+    brief,
+)
+from p2pkit.core.description import Script, Stage
+from p2pkit.core.driver import seeded
+from p2pkit.protocols.registry import describe
+
+if TYPE_CHECKING:
+    from p2pkit.cluster.cluster import Cluster
+    from p2pkit.cluster.run import Run
+
+MAX_OUTCOMES = 100
+"""Maximum recent outcomes kept."""
+
+
+class Outcome(NamedTuple):
+    """How an action or one operation of the workload ended."""
+
+    name: str  # of the action, or ``workload``
+    ok: bool
+    text: str  # the script's sentence, or the error
+    began_s: float
+    ended_s: float
+    path: Record | None = None  # its lookup or broadcast, for `LiveView.play`
+
+
+class Director:
+    """Runs the actions and the workload of one cluster; get it with `director`.
+
+    Attributes
+    ----------
+    description : Description
+        What the cluster's protocol declares.
+    has_workload, is_paused : bool
+        Whether a workload was started, and whether it is paused.
+    outcomes : deque of Outcome
+        The most recent ones, oldest first.
+    listeners : list of function
+        Each is called with every `Outcome`, from a timer; it must not block.
+    """
+
+    def __init__(self, run: Run) -> None:
+        self._run, kind = run, run.task.protocol_class
+        self.description = describe(kind)
+        self._actions = actions_of(kind, self.description)
+        self.is_paused = self.has_workload = False
+        self.outcomes: deque[Outcome] = deque(maxlen=MAX_OUTCOMES)
+        self.listeners: list[Callable[[Outcome], object]] = []
+        self._memory: dict[str, Any] = {}
+        self._begun = {"action": 0, "setup": 0, "workload": 0}
+        self._completed = self._failed = self._in_progress = 0
+
+    def about(self) -> dict[str, Any]:
+        """Return the title, summary, hints, colors and action forms as plain data."""
+        it = self.description
+        return {
+            "title": it.title,
+            "summary": it.summary,
+            "hints": list(it.hints),
+            "colors": list(it.colors),
+            "actions": [one.form() for one in self._actions.values()],
+        }
+
+    @property
+    def counts(self) -> dict[str, int]:
+        """Completed operations, failed operations and crashed nodes so far."""
+        crashed = {one.node for one in self._run.trace.of(Crashed)}
+        crashed |= {one.name for one in self._run.seats if one.crash is not None}
+        done = {"operations": self._completed, "failed": self._failed}
+        return done | {"crashed": len(crashed)}
+
+    def tables(self, node: int | str) -> list[dict[str, Any]]:
+        """Return a node's tables; none if it is dead or its process is paused.
+
+        A table has `title`, `columns`, `rows` and `more`, the number of rows left out.
+        A row has `cells`, which are text, and `nodes`, the names that it refers to.
+        """
+        run = self._run
+        seat = run.seat_at(node)
+        if seat.state == "dead" or seat.last or not run.carrier.is_up(seat.host):
+            return []
+        found = run.ask(
+            seat.host, "apply", seat.name, read_tables, (), timeout_s=CALL_TIMEOUT_S
+        )
+        names = {key: one.name for one in run.seats for key in (one.id, one.address)}
+        return [with_names(table, more, names) for table, more in found]
+
+    def begin(
+        self, action: str, node: int | str, values: Mapping[str, Any] | None = None
+    ) -> Future[Outcome]:
+        """Start an action at a node without waiting; `values` may be typed text.
+
+        Raises `LocalProtocolError` at once for an unknown action or an invalid value.
+        A failure of the action itself is an `Outcome` that is not `ok`.
+        """
+        if action not in self._actions:
+            known = ", ".join(self._actions) or "none"
+            title = self.description.title
+            reason = f"{title} has no action {brief(action)}; it has {known}"
+            raise LocalProtocolError(reason)
+        index, bind = self._run.seat_at(node).index, self._actions[action].bind
+        with self._run.carrier.turns:
+            stage = self._stage("action")
+            script = bind(stage[index], values or {})
+            return self._play("action", action, stage, script, stage[index].name)
+
+    def act(self, action: str, node: int | str, /, **values: Any) -> str:
+        """Run an action at a node and return its sentence; raise if it fails."""
+        return self._wait(self.begin(action, node, values), action)
+
+    def start(self) -> None:
+        """Set up the scene, which may take time, then start its workload."""
+        scene, carrier = self.description.scene, self._run.carrier
+        if self._begun["setup"] or self.has_workload:
+            return
+        if scene.setup is not None:
+            with carrier.turns:
+                stage = self._stage("setup")
+                begun = self._play("setup", "setup", stage, scene.setup(stage))
+            self._wait(begun, "the setup of the scene")
+        if scene.workload is not None:
+            self.has_workload = True
+            self._tick(scene.workload)
+
+    def pause(self) -> None:
+        """Start no more operations of the workload; those in progress finish."""
+        self.is_paused = True
+
+    def resume(self) -> None:
+        """Let the workload start operations again."""
+        self.is_paused = False
+
+    def _tick(self, workload: Callable[[Stage], Script]) -> None:
+        scene, carrier = self.description.scene, self._run.carrier
+
+        def ended(_: object) -> None:
+            self._in_progress -= 1
+
+        with carrier.turns:
+            if self._run.watching.is_closed:
+                return
+            carrier.call_at(
+                carrier.now() + scene.period_s, lambda: self._tick(workload)
+            )
+            if not self.is_paused and self._in_progress < scene.concurrency:
+                self._in_progress += 1
+                stage = self._stage("workload")
+                begun = self._play("workload", "workload", stage, workload(stage))
+                begun.add_done_callback(ended)
+
+    def _wait(self, begun: Future[Outcome], what: str) -> str:
+        outcome: Outcome = self._run.result(begun, what, 2 * CALL_TIMEOUT_S)
+        if not outcome.ok:
+            reason = f"{what} failed: {outcome.text}"
+            raise P2PError(reason)
+        return outcome.text
+
+    def _stage(self, purpose: str) -> Stage:
+        run, number = self._run, self._begun[purpose]
+        trace, first = run.trace, run.trace.let_go + len(run.trace)
+
+        rng, records = (
+            seeded(run.task.seed, purpose, number),
+            partial(trace.since, first),
+        )
+        config, now = run.task.config, run.carrier.now
+        return Stage(run.seats, config, rng, number, self._memory, now, records)
+
+    def _play(
+        self, purpose: str, name: str, stage: Stage, script: Script, node: str = ""
+    ) -> Future[Outcome]:
+        if not inspect.isgenerator(script):
+            reason = f"{name} is not a script: yield its calls, as in yield node.ping()"
+            raise LocalProtocolError(reason)
+        self._begun[purpose] += 1
+        future, began_s = Future[Outcome](), stage.now()
+
+        def on_end(text: Any, error: Exception | None) -> None:
+            if error is not None:
+                is_ours = isinstance(error, P2PError)
+                text = error if is_ours else f"{type(error).__name__}: {error}"
+            path = _path(stage, node) if error is None else None
+            ok, text = error is None, str(text or "")
+            outcome = Outcome(name, ok, text, began_s, stage.now(), path)
+            if purpose != "setup":
+                self._completed += ok
+                self._failed += not ok
+                self.outcomes.append(outcome)
+                for listener in list(self.listeners):
+                    listener(outcome)
+            future.set_result(outcome)
+
+        Running(self._run, stage, script, on_end).resume()
+        return future
+
+
+def _path(stage: Stage, node: str) -> Record | None:
+    """Return the last lookup or broadcast that a node began during a script."""
+    for record in reversed(list(stage.records()) if node else []):
+        event = record.event
+        is_lookup = isinstance(event, Finished) and event.steps
+        is_origin = isinstance(event, Heard) and event.sender is None
+        if record.node == node and (is_lookup or is_origin):
+            return record
+    return None
+
+
+_DIRECTORS: WeakKeyDictionary[Cluster, Director] = WeakKeyDictionary()
+
+
+def director(cluster: Cluster) -> Director:
+    """Return the director of a cluster; it starts no workload until told to.
+
+    Examples
+    --------
+    >>> from p2pkit import Cluster
+    >>> from p2pkit.protocols import Kademlia
+    >>> with Cluster(Kademlia, 8, carrier="virtual", seed=7) as cluster:
+    ...     director(cluster.wait_ready()).act("put", "n03", value="hello")
+    "n03 stored 'hello' under key e28910ea."
+    """
+    run = cluster.run
+    with run.carrier.turns:
+        if cluster not in _DIRECTORS:
+            _DIRECTORS[cluster] = Director(run)
+        return _DIRECTORS[cluster]

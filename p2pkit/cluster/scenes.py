@@ -1,0 +1,40 @@
+"""Starts the cluster of a protocol's scene, as ``p2pkit demo`` shows it."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from p2pkit.cluster.cluster import Cluster
+from p2pkit.cluster.director import director
+from p2pkit.protocols.registry import PROTOCOLS, describe, proper_name
+
+
+def start_scene(
+    protocol: type[Any] | str,
+    nodes: int | None = None,
+    processes: int = 2,
+    *,
+    seed: int = 7,
+    carrier: str = "real",
+) -> Cluster:
+    """Return a started cluster that runs a protocol's scene; the caller closes it.
+
+    `protocol` is a class or a registered name. `nodes` defaults to the scene's own
+    number. `director` gives access to the workload.
+    """
+    kind = PROTOCOLS[proper_name(protocol)] if isinstance(protocol, str) else protocol
+    plan = describe(kind).scene
+    count = plan.nodes if nodes is None else nodes
+    options = plan.options(count) if callable(plan.options) else plan.options
+    hosts = None if carrier == "virtual" else min(processes, count)
+    cluster = Cluster(
+        kind, count, hosts, seed=seed, carrier=carrier, progress="none", **options
+    )
+    try:
+        cluster.wait_ready()
+        if count >= plan.min_nodes:
+            director(cluster).start()
+    except BaseException:
+        cluster.close()
+        raise
+    return cluster

@@ -1,0 +1,125 @@
+"""Runs one script of `core.description` on the timers of a cluster's carrier."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import TYPE_CHECKING, Any
+
+from p2pkit.core import LocalProtocolError, P2PError, RequestTimeout, brief
+from p2pkit.core.description import Call, Fault, Script, Stage
+
+if TYPE_CHECKING:
+    from p2pkit.cluster.run import Run
+
+CALL_TIMEOUT_S = 120.0
+"""Maximum seconds of the run that a script waits for one call."""
+
+
+class Running:
+    """A script in progress; `on_end` receives its result or its error, once.
+
+    The script resumes from a timer, never from inside a node's own call.
+    """
+
+    def __init__(
+        self,
+        run: Run,
+        stage: Stage,
+        script: Script,
+        on_end: Callable[[Any, Exception | None], None],
+    ) -> None:
+        self._run, self._stage, self._script, self._on_end = run, stage, script, on_end
+        self._timer: Any = None
+        self._step = 0  # what an earlier step set up must not resume the script
+
+    def resume(self, result: Callable[[], Any] = lambda: None) -> None:
+        """Run the script until it waits again; it receives what `result` returns."""
+        self._step += 1
+        if self._timer is not None:
+            self._timer.cancel()
+        try:
+            try:
+                value = result()
+            except P2PError as error:
+                request = self._script.throw(error)
+            else:
+                request = self._script.send(value)
+            self._wait_for(request)
+        except StopIteration as end:
+            self._on_end(end.value, None)
+        except Exception as error:  # noqa: BLE001  # reported as the script's failure
+            self._on_end(None, error)
+
+    def _wait_for(self, request: Any) -> None:
+        if isinstance(request, (int, float)):
+            self._timer = self._later(request, lambda: None)
+            return
+        many = request if isinstance(request, list) else [request]
+        futures = [self._begin(one) for one in many]
+
+        def results() -> Any:
+            if not all(one.done() for one in futures):
+                late = next(
+                    c for c, f in zip(many, futures, strict=True) if not f.done()
+                )
+                verb = getattr(late.what, "__name__", late.what)
+                node = self._stage[late.node]
+                reason = f"{node}.{verb} timed out after {CALL_TIMEOUT_S:g} s"
+                raise RequestTimeout(reason)
+            values = [one.result() for one in futures]
+            return values if isinstance(request, list) else values[0]
+
+        step, waiting = self._step, list(futures)
+
+        def on_done(_: object = None) -> None:
+            while waiting and waiting[-1].done():
+                del waiting[-1:]
+            if not waiting:
+                self._later(0, results, step)
+
+        self._timer = self._later(CALL_TIMEOUT_S, results)
+        for one in futures:
+            one.add_done_callback(on_done)
+        if not futures:
+            on_done()
+
+    def _later(
+        self, delay_s: float, result: Callable[[], Any], step: int | None = None
+    ) -> Any:
+        carrier, due = self._run.carrier, self._step if step is None else step
+
+        def ring() -> None:
+            with carrier.turns:
+                if due == self._step and not self._run.watching.is_closed:
+                    self.resume(result)
+
+        return carrier.call_at(carrier.now() + delay_s, ring)
+
+    def _begin(self, request: Any) -> Future[Any]:
+        run, done = self._run, Future[Any]()
+        try:
+            match request:
+                case Call(node, str(verb), args, kwargs):
+                    return run.call(node, verb, args, dict(kwargs))
+                case Call(node, function, args):
+                    seat = run.seat_at(node)
+                    return run.carrier.begin(
+                        seat.host, "apply", seat.name, function, args
+                    )
+                case Fault(node, "kill"):
+                    run.kill(run.seat_at(node))
+                case Fault(node, "restart"):
+                    run.rejoin(run.seat_at(node), self._stage.rng)
+                case _:
+                    reason = (
+                        "a script yields a call such as node.get(key), a list of calls "
+                        f"or seconds, not {brief(request)}"
+                    )
+                    done.set_exception(LocalProtocolError(reason))
+                    return done
+        except P2PError as error:
+            done.set_exception(error)
+        else:
+            done.set_result(None)
+        return done

@@ -1,0 +1,71 @@
+"""The tables of the node panel: read in a node's process, then given node names."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from itertools import islice
+from typing import Any
+
+from p2pkit.core import Contact, Id, format_address, short
+from p2pkit.core.description import Peer, Table
+from p2pkit.protocols.registry import declared
+
+MAX_ROWS = 64
+"""Maximum rows shown of one table; the rest are counted."""
+
+MAX_TEXT = 60
+"""Maximum characters shown of one value."""
+
+
+def read_tables(node: Any) -> list[tuple[Table, int]]:
+    """Return a protocol object's tables, each with the number of rows left out."""
+    found = []
+    for table in (declared(type(node))[1].tables or _neighbors)(node):
+        rows = iter(table.rows)
+        shown = [tuple(row) for row in islice(rows, MAX_ROWS)]
+        found.append((table._replace(rows=shown), sum(1 for _ in rows)))
+    return found
+
+
+def _neighbors(node: Any) -> Iterator[Table]:
+    rows = ((edge.contact, edge.kind) for edge in node.neighbors())
+    yield Table("Neighbors", ("node", "kind"), rows)
+    state = ((name, repr(value)) for name, value in node.inspect().items())
+    yield Table("State", ("attribute", "value"), state)
+
+
+def with_names(table: Table, more: int, names: Mapping[Any, str]) -> dict[str, Any]:
+    """Return a table as plain data; `names` maps ids and addresses to node names."""
+    rows = []
+    for row in table.rows:
+        nodes: list[str] = []
+        cells = [_text(cell, names, nodes) for cell in row]
+        rows.append({"cells": cells, "nodes": list(dict.fromkeys(nodes))})
+    columns = list(table.columns)
+    return {"title": table.title, "columns": columns, "rows": rows, "more": more}
+
+
+def _text(cell: Any, names: Mapping[Any, str], nodes: list[str]) -> str:
+    """Return the text of a cell, and add the nodes that it refers to to `nodes`."""
+    match cell:
+        case Contact(address=key) | Peer(key=key):
+            if key in names:
+                nodes.append(names[key])
+                return names[key]
+            return short(key) if isinstance(key, int) else format_address(key)
+        case list() | tuple():
+            return ", ".join(_text(one, names, nodes) for one in cell)
+        case None:
+            return ""
+        case bool():
+            return "yes" if cell else "no"
+        case Id():
+            return short(cell)
+        case float():
+            return f"{cell:,.0f}" if abs(cell) >= 1000 else f"{cell:.3g}"
+        case bytes():
+            text = cell.decode(errors="replace")
+            is_text = text.isprintable() and "\ufffd" not in text
+            cell = text if is_text else cell[:4].hex() + "…" * (len(cell) > 4)
+    text = str(cell)
+    return text if len(text) <= MAX_TEXT else text[: MAX_TEXT - 1] + "…"

@@ -1,0 +1,261 @@
+"""How a protocol describes itself to the live view, the command line and captures.
+
+Every field has a default, and nothing here runs inside a protocol. Actions and scenes
+are *scripts*: generators that yield what they wait for and receive its result. The same
+script therefore runs on real sockets and, deterministically, in virtual time::
+
+    def store(node: Actor, value: str = "hello") -> Script:
+        key = yield node.put(value.encode())    # a call; a list of calls runs at once
+        yield 0.5                               # seconds
+        return f"{node} stored {value!r}"       # what the view shows
+
+A script fails by raising a `P2PError`. `p2pkit.cluster.director` runs scripts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple, TypeVar
+from typing import Protocol as Interface
+
+from p2pkit.core.addresses import Address
+from p2pkit.core.context import Rng
+from p2pkit.core.errors import LocalProtocolError, P2PError, RequestTimeout
+from p2pkit.core.events import Event, Record
+
+T = TypeVar("T")
+
+Script = Generator[Any, Any, Any]
+"""Yields a `Call`, a list of calls, or seconds to wait; returns a sentence or None."""
+
+POLL_S = 0.25
+"""Seconds between two checks of a condition that a script waits for."""
+
+WORDS = (
+    "amber", "birch", "cedar", "delta", "ember", "fjord", "grove", "heron", "iris",
+    "jade", "kelp", "lotus", "maple", "nova", "otter", "pearl",
+)  # fmt: skip
+"""Sample values for workloads."""
+
+
+class Call(NamedTuple):
+    """A request to one node; a script yields it and receives the result."""
+
+    node: int
+    what: str | Callable[..., Any]  # a verb, or a function of the protocol object
+    args: tuple[Any, ...] = ()
+    kwargs: Mapping[str, Any] = {}
+
+
+class Fault(NamedTuple):
+    """A request to kill or restart one node; a script yields it."""
+
+    node: int
+    kind: str
+
+
+class Seat(Interface):
+    """What a cluster knows of a node without asking it."""
+
+    index: int
+    name: str
+    id: int
+    address: Address
+
+    @property
+    def state(self) -> str:
+        """One of ``alive``, ``paused`` and ``dead``."""
+        ...
+
+
+class Actor:
+    """A node as a script sees it: ``node.get(key)`` returns a `Call` to yield.
+
+    It has the node's `index`, `name`, `id` and `address`, and the script's `stage`.
+    """
+
+    def __init__(self, stage: Stage, seat: Seat) -> None:
+        self.stage, self._seat = stage, seat
+        self.index, self.name = seat.index, seat.name
+        self.id, self.address = seat.id, seat.address
+
+    @property
+    def is_alive(self) -> bool:
+        """Whether the node is running."""
+        return self._seat.state == "alive"
+
+    def apply(self, function: Callable[..., Any], *args: Any) -> Call:
+        """Return a call of ``function(protocol, *args)`` in the node's process."""
+        return Call(self.index, function, args)
+
+    def kill(self) -> Fault:
+        """Return a request to end the node abruptly."""
+        return Fault(self.index, "kill")
+
+    def restart(self) -> Fault:
+        """Return a request to start the node again."""
+        return Fault(self.index, "restart")
+
+    def __getattr__(self, verb: str) -> Callable[..., Call]:
+        if verb.startswith("_"):
+            raise AttributeError(verb)
+        return lambda *args, **kwargs: Call(self.index, verb, args, kwargs)
+
+    def __repr__(self) -> str:
+        return self.name
+
+
+@dataclass
+class Stage:
+    """The cluster as one running script sees it."""
+
+    seats: Sequence[Seat]
+    config: Any  # the protocol's settings
+    rng: Rng  # seeded by the run and this script's number
+    number: int  # of this round of the workload, or of this action; from 0
+    memory: dict[str, Any]  # shared by all scripts of the cluster
+    now: Callable[[], float]
+    records: Callable[[], Iterable[Record]]  # since this script began
+
+    def __getitem__(self, index: int) -> Actor:
+        return Actor(self, self.seats[index])
+
+    @property
+    def alive(self) -> list[Actor]:
+        """The running nodes, in order."""
+        return [Actor(self, one) for one in self.seats if one.state == "alive"]
+
+    def pick(self, among: Iterable[Actor] | None = None) -> Actor:
+        """Return a random running node, from `among` if given."""
+        running = self.alive if among is None else [x for x in among if x.is_alive]
+        if not running:
+            reason = "no node that could do this is running: restart one"
+            raise LocalProtocolError(reason)
+        return self.rng.choice(running)
+
+    def word(self) -> str:
+        """Return a sample value that no other round uses, such as ``otter-3``."""
+        return f"{self.rng.choice(WORDS)}-{self.number}"
+
+    def name_of(self, peer: int | Address) -> str:
+        """Return the name of the node with this id or address, or ``an outsider``."""
+        names = (one.name for one in self.seats if peer in (one.id, one.address))
+        return next(names, "an outsider")
+
+    def events(self, kind: type[Event]) -> list[tuple[str, Any]]:
+        """Return (node name, event) for events of a type since this script began."""
+        return [(r.node, r.event) for r in self.records() if isinstance(r.event, kind)]
+
+    def until(
+        self, check: Callable[[], T], what: str, timeout_s: float = 20.0
+    ) -> Generator[Any, Any, Any]:
+        """Wait, with ``yield from``, until `check` returns a true value; return it.
+
+        `check` may itself be a script. After `timeout_s` this raises `RequestTimeout`,
+        which names `what` was expected.
+        """
+        deadline_s = self.now() + timeout_s
+        while True:
+            found: Any = check()
+            if isinstance(found, Generator):
+                found = yield from found
+            if found:
+                return found
+            if self.now() >= deadline_s:
+                reason = f"timed out after {timeout_s:g} s waiting for {what}"
+                raise RequestTimeout(reason)
+            yield POLL_S
+
+
+def expect(condition: object, failure: str) -> None:
+    """Fail the running script with the message `failure` unless `condition` holds."""
+    if not condition:
+        raise P2PError(failure)
+
+
+@dataclass(frozen=True)
+class Scene:
+    """What ``p2pkit demo`` runs: a cluster, its roles and its workload."""
+
+    # One operation; it should check its own result
+    workload: Callable[[Stage], Script] | None = None
+    # Assigns roles once, before the first operation
+    setup: Callable[[Stage], Script] | None = None
+    period_s: float = 1.0  # between the starts of two operations
+    concurrency: int = 3  # maximum operations in progress
+    nodes: int = 32  # unless the user asks for another number
+    min_nodes: int = 2
+    # Keyword arguments of `Cluster`, such as settings; or a function of the node count
+    options: Mapping[str, Any] | Callable[[int], Mapping[str, Any]] = field(
+        default_factory=dict
+    )
+
+
+class Peer(NamedTuple):
+    """A table cell that refers to a node by its id or address; shown as its name."""
+
+    key: int | Address
+
+
+class Table(NamedTuple):
+    """A table of the node panel.
+
+    A cell is text, a number, a bool, bytes, None, a `Contact`, a `Peer`, or a list of
+    these. Pointing at a row highlights the nodes that it refers to.
+    """
+
+    title: str
+    columns: Sequence[str]
+    rows: Iterable[Sequence[Any]]
+
+
+@dataclass(frozen=True)
+class Description:
+    """What a protocol declares about itself; assign it to the class's `description`.
+
+    `service`, `wire`, `layers`, `trial` and `recovery` may be given as
+    ``"module:name"``, which is imported on first use.
+
+    Parameters
+    ----------
+    title, summary : str
+        The page's heading, and one sentence on what it shows. By default the class's
+        name and the first line of its docstring.
+    hints : sequence of str
+        Two or three things to try.
+    actions : sequence of function or str, optional
+        What a user can do at a node: scripts ``action(node, ...)``, or names of verbs.
+        Parameters are `str`, `bytes`, `int`, `float`, `bool`, a `Literal` or an
+        `Actor`. By default, the class's own verbs that have such parameters.
+    scene : Scene
+        What ``p2pkit demo`` runs.
+    tables : function, optional
+        Yields the `Table` objects of a protocol object; it runs in the node's process.
+        By default, one table of its neighbors.
+    colors : sequence of str
+        Names of the message types that deserve a color, most important first.
+    service : function, optional
+        ``prepare(plan, **options)`` returns what ``p2pkit node`` runs beside the node.
+    wire : Wire, optional
+        Classifies captured messages faster than the codec, which is the default.
+    layers : Layers, optional
+        Its scapy layers.
+    trial : Trial, optional
+        Its fault-injection test, for ``p2pkit test``.
+    recovery : function, optional
+        Turns saved disks into calls that refill a cluster, see `protocols.recovery`.
+    """
+
+    title: str = ""
+    summary: str = ""
+    hints: Sequence[str] = ()
+    actions: Sequence[Callable[..., Any] | str] | None = None
+    scene: Scene = Scene()
+    tables: Callable[[Any], Iterable[Table]] | None = None
+    colors: Sequence[str] = ()
+    service: Any = None
+    wire: Any = None
+    layers: Any = None
+    trial: Any = None
+    recovery: Any = None

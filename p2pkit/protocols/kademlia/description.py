@@ -1,0 +1,85 @@
+"""Kademlia's actions, scene and tables."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from p2pkit.core import Id, short
+from p2pkit.core.description import (
+    Actor,
+    Description,
+    Peer,
+    Scene,
+    Script,
+    Stage,
+    Table,
+    expect,
+)
+from p2pkit.protocols.kademlia.messages import Item, encode_value
+from p2pkit.protocols.kademlia.node import Kademlia
+
+
+def _key(value: str) -> Id:
+    return Id(Item(encode_value(value.encode())).target)
+
+
+def lookup(node: Actor, word: str = "hello") -> Script:
+    """Find the nodes closest to the hash of a word."""
+    found = yield node.lookup(_key(word))
+    names = ", ".join(node.stage.name_of(one.id) for one in found[:3]) or "none"
+    return f"{node} looked up {short(_key(word))}; the closest nodes are {names}."
+
+
+def put(node: Actor, value: str = "hello") -> Script:
+    """Store a value at the k nodes closest to its hash."""
+    key = yield node.put(value.encode())
+    return f"{node} stored {value!r} under key {short(key)}."
+
+
+def get(node: Actor, value: str = "hello") -> Script:
+    """Fetch the value stored under the hash of this text."""
+    found = yield node.get(_key(value))
+    what = "no value" if found is None else repr(value)
+    return f"{node} found {what} under key {short(_key(value))}."
+
+
+def _put_then_get(stage: Stage) -> Script:
+    writer, reader, value = stage.pick(), stage.pick(), stage.word()
+    key = yield writer.put(value.encode())
+    yield 0.5
+    found = yield reader.get(key)
+    expect(found == value.encode(), f"{reader} did not find {value!r}")
+    return f"{writer} stored {value!r} and {reader} found it."
+
+
+def _tables(node: Kademlia) -> Iterator[Table]:
+    buckets = node.peers.table.buckets
+    rows = (
+        (
+            f"{index} or more" if bucket is buckets[-1] else index,
+            [Peer(one) for one in bucket.entries],
+            len(bucket.replacements),
+        )
+        for index, bucket in enumerate(buckets)
+    )
+    yield Table("k-buckets", ("shared bits", "contacts", "replacements"), rows)
+    items = ((Id(key), held.item.value) for key, held in node.storage.items.items())
+    yield Table("Stored values", ("key", "value"), items)
+
+
+DESCRIPTIONS = {
+    Kademlia: Description(
+        title="Kademlia",
+        summary="A distributed hash table: nodes store and fetch values with iterative "
+        "lookups that get closer to the key, by XOR distance, at each step.",
+        hints=(
+            "Select a node and look up a word; follow the requests step by step.",
+            "Point at a row of its k-buckets: each bucket covers half as many ids.",
+            "Put a value, kill the nodes closest to it one by one, and get it again.",
+        ),
+        actions=(lookup, put, get),
+        scene=Scene(_put_then_get),
+        tables=_tables,
+        colors=("Get", "Put", "FindNode", "Reply"),
+    )
+}

@@ -1,0 +1,229 @@
+"""The registry of the kit's protocols and those of installed packages.
+
+A protocol is imported when it is looked up, and its description when that is asked for.
+"""
+
+from __future__ import annotations
+
+import difflib
+import inspect
+import re
+import sys
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from functools import cache
+from importlib import import_module
+from pkgutil import resolve_name
+from typing import TYPE_CHECKING, Any
+
+from p2pkit.core import LocalProtocolError
+
+if TYPE_CHECKING:
+    from p2pkit.core.description import Description
+
+GROUP = "p2pkit.protocols"
+"""The entry-point group in which a package registers ``name = "module:Class"``."""
+
+BUILT_IN = {
+    "anti-entropy": "anti_entropy:AntiEntropy",
+    "averaging": "averaging:PairwiseAveraging",
+    "bitcoin": "bitcoin:Bitcoin",
+    "bittorrent": "bittorrent:BitTorrent",
+    "boinc": "boinc:Boinc",
+    "central-index": "central_index:CentralIndex",
+    "chord": "chord:Chord",
+    "crdt": "crdt:Crdt",
+    "cyclon": "peer_sampling:Cyclon",
+    "direct": "pubsub:Direct",
+    "dynamo": "dynamo:Dynamo",
+    "floodsub": "pubsub:Floodsub",
+    "gnutella": "gnutella:Gnutella",
+    "gossipsub": "pubsub:Gossipsub",
+    "hyparview": "hyparview:HyParView",
+    "ipfs": "ipfs:Ipfs",
+    "kademlia": "kademlia:Kademlia",
+    "plumtree": "plumtree:Plumtree",
+    "rumor": "rumor:Rumor",
+    "serf": "swim:Serf",
+    "storage": "storage:Storage",
+    "stream": "streaming:Stream",
+    "supernodes": "gnutella:Supernodes",
+    "swim": "swim:Swim",
+    "tracker": "bittorrent:Tracker",
+    "turn": "traversal:Turn",
+    "updates": "updates:Updates",
+    "vivaldi": "vivaldi:Vivaldi",
+}
+"""``folder:Class`` by name. A folder's ``description.py`` maps its classes to their
+descriptions in ``DESCRIPTIONS``, which keeps them out of the listings."""
+
+PACKAGE = "p2pkit.protocols"
+
+FOLDERS = frozenset(one.partition(":")[0] for one in BUILT_IN.values())
+
+
+@cache
+def _installed() -> dict[str, list[str]]:
+    """Return the ``module:Class`` entry points of installed packages, by name."""
+    from importlib.metadata import entry_points
+
+    found: dict[str, list[str]] = {}
+    for one in entry_points(group=GROUP):
+        if one.name not in BUILT_IN and one.value not in found.get(one.name, ()):
+            found.setdefault(one.name, []).append(one.value)
+    return dict(sorted(found.items()))
+
+
+class Registry(Mapping[str, type[Any]]):
+    """Protocol classes by command-line name; the kit's own names take precedence."""
+
+    def __getitem__(self, name: str) -> type[Any]:
+        if name in BUILT_IN:
+            found: type[Any] = resolve_name(f"{PACKAGE}.{BUILT_IN[name]}")
+            return found
+        target, *others = _installed()[name]
+        if others:
+            reason = (
+                f"the protocol {name!r} is registered as both {target} and "
+                f"{others[0]}: uninstall one of the two packages"
+            )
+            raise LocalProtocolError(reason)
+        return require_protocol(load(target, f"the protocol {name!r}"), target)
+
+    def __contains__(self, name: object) -> bool:
+        return name in BUILT_IN or name in _installed()
+
+    def __iter__(self) -> Iterator[str]:
+        return iter([*BUILT_IN, *_installed()])
+
+    def __len__(self) -> int:
+        return len(BUILT_IN) + len(_installed())
+
+
+PROTOCOLS = Registry()
+"""Every registered protocol, by its name on the command line."""
+
+
+def load(value: Any, what: str) -> Any:
+    """Return `value`, or what it names if it is ``"module:name"``."""
+    if not isinstance(value, str):
+        return value
+    try:
+        return resolve_name(value)
+    except Exception as error:  # an import may raise anything
+        reason = f"cannot load {what} from {value}: {type(error).__name__}: {error}"
+        raise LocalProtocolError(reason) from error
+
+
+def require_protocol(found: Any, where: str) -> type[Any]:
+    """Return `found` if it is a protocol class; raise `LocalProtocolError` if not."""
+    if not (isinstance(found, type) and hasattr(found, "codec")):
+        reason = (
+            f"{where} is not a protocol: name a class that derives from "
+            "p2pkit.core.Protocol and has a codec"
+        )
+        raise LocalProtocolError(reason)
+    return found
+
+
+def proper_name(name: str) -> str:
+    """Return a protocol's registered name, ignoring case, ``-`` and ``_``.
+
+    Raises `LocalProtocolError` if there is no such protocol.
+
+    Examples
+    --------
+    >>> proper_name("AntiEntropy")
+    'anti-entropy'
+    """
+    if name in PROTOCOLS:
+        return name
+    known = {_plain(one): one for one in reversed(list(PROTOCOLS))}
+    if _plain(name) in known:
+        return known[_plain(name)]
+    near = difflib.get_close_matches(_plain(name), known, 1)
+    asked = f"do you mean {known[near[0]]}? There" if near else "there"
+    names = ", ".join(sorted(PROTOCOLS))
+    reason = (
+        f"there is no protocol {name!r}; {asked} are {names}; "
+        "for your own, write FILE.py:Class"
+    )
+    raise LocalProtocolError(reason)
+
+
+def _plain(name: str) -> str:
+    return name.lower().replace("-", "").replace("_", "")
+
+
+def named(name: str) -> type[Any] | None:
+    """Return the registered protocol that a stored file names; None if it is unknown.
+
+    `name` is a registered name, the name of one of the kit's classes, or
+    ``module.Class``. Only the kit and registered packages are imported, so a file
+    cannot cause other code to run.
+    """
+    module, _, kind = name.rpartition(".")
+    if not module:
+        if name in PROTOCOLS:
+            return PROTOCOLS[name]
+        found = getattr(sys.modules[PACKAGE], kind, None) if kind else None
+        return found if isinstance(found, type) else None
+    if folder := _folder_of(module):  # the class may have moved within its folder
+        return getattr(import_module(f"{PACKAGE}.{folder}"), kind, None)
+    for one, (target, *_) in _installed().items():
+        if re.split("[.:]", target)[0] == module.partition(".")[0]:
+            found = PROTOCOLS[one]
+            if (found.__module__, found.__name__) == (module, kind):
+                return found
+    return None
+
+
+def _folder_of(module: str) -> str | None:
+    folder = module.removeprefix(f"{PACKAGE}.").partition(".")[0]
+    return folder if module.startswith(f"{PACKAGE}.") and folder in FOLDERS else None
+
+
+def described_in(module: str) -> Mapping[type, Description]:
+    """Return the descriptions of the kit's protocol folder that holds a module."""
+    folder = _folder_of(module)
+    if folder is None:
+        return {}
+    try:
+        found = import_module(f"{PACKAGE}.{folder}.description")
+    except ModuleNotFoundError:
+        return {}
+    descriptions: Mapping[type, Description] = found.DESCRIPTIONS
+    return descriptions
+
+
+def declared(kind: type[Any]) -> tuple[type[Any] | None, Description]:
+    """Return the nearest base class that has a description, and that description."""
+    from p2pkit.core.description import Description
+
+    for owner in kind.__mro__:
+        own = vars(owner).get("description")
+        if isinstance(own, str) and re.fullmatch(r"[\w.]+:[\w.]+", own):
+            own = load(own, f"the description of {owner.__name__}")
+        if not isinstance(own, Description):
+            own = described_in(owner.__module__).get(owner)
+        if own is not None:
+            return owner, own
+    return None, Description()
+
+
+def describe(kind: type[Any]) -> Description:
+    """Return the description of a protocol class, with its title and summary filled in.
+
+    A subclass inherits the description of its base, under its own name.
+
+    Examples
+    --------
+    >>> describe(PROTOCOLS["kademlia"]).title
+    'Kademlia'
+    """
+    owner, found = declared(kind)
+    title = found.title if owner is kind else ""
+    first_line = inspect.cleandoc(kind.__doc__ or "").partition("\n")[0]
+    return replace(
+        found, title=title or kind.__name__, summary=found.summary or first_line
+    )
