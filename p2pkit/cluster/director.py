@@ -16,7 +16,7 @@ from weakref import WeakKeyDictionary
 
 from p2pkit.cluster.actions import actions_of
 from p2pkit.cluster.scripts import CALL_TIMEOUT_S, Running
-from p2pkit.cluster.tables import read_tables, with_names
+from p2pkit.cluster.tables import with_names
 from p2pkit.core import (
     Crashed,
     Finished,
@@ -104,9 +104,7 @@ class Director:
         seat = run.seat_at(node)
         if seat.state == "dead" or seat.last or not run.carrier.is_up(seat.host):
             return []
-        found = run.ask(
-            seat.host, "apply", seat.name, read_tables, (), timeout_s=CALL_TIMEOUT_S
-        )
+        found = run.ask(seat.host, "tables", seat.name, timeout_s=CALL_TIMEOUT_S)
         names = {key: one.name for one in run.seats for key in (one.id, one.address)}
         return [with_names(table, more, names) for table, more in found]
 
@@ -204,7 +202,7 @@ class Director:
             if error is not None:
                 is_ours = isinstance(error, P2PError)
                 text = error if is_ours else f"{type(error).__name__}: {error}"
-            path = _path(stage, node) if error is None else None
+            path = _path(stage, node)
             ok, text = error is None, str(text or "")
             outcome = Outcome(name, ok, text, began_s, stage.now(), path)
             if purpose != "setup":

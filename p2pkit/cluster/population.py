@@ -157,6 +157,29 @@ class Population:
             return copy(value.result)
         return self._watched(name, value)
 
+    def do_apply(
+        self, name: str, function: Callable[..., Any], args: tuple[Any, ...]
+    ) -> Any:
+        """Return ``function(protocol, *args)``; an error in it spares the node."""
+        try:
+            value = function(self._protocol(name), *args)
+        except P2PError:
+            raise
+        except Exception as error:
+            failed = Crashed.of(error)
+            what = getattr(function, "__name__", function)
+            reason = f"{what} failed at {name}: {failed.error} {failed.where}"
+            raise ClusterError(reason.strip()) from error
+        return self._watched(name, value) if isinstance(value, Operation) else value
+
+    def do_tables(self, name: str) -> list[Any]:
+        """Return a node's tables, and that of its NAT if it is simulated here."""
+        from p2pkit.cluster.tables import nat_tables, read_tables
+
+        found: list[Any] = self.do_apply(name, read_tables, ())
+        address = self.nodes[name].me.address
+        return found + nat_tables(self.plan.internet, address, self.driver.now())
+
     def do_kill(self, name: str) -> bytes | None:
         """End a node abruptly; return what it would find on its disk."""
         saved = self.do_save(name)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from itertools import islice
 from typing import Any
 
-from p2pkit.core import Contact, Id, format_address, short
+from p2pkit.core import Address, Contact, Id, format_address, short
 from p2pkit.core.description import Peer, Table
-from p2pkit.protocols.registry import declared
+from p2pkit.faults.nat import Internet
+from p2pkit.protocols.registry import tables_of
 
 MAX_ROWS = 64
 """Maximum rows shown of one table; the rest are counted."""
@@ -19,19 +20,35 @@ MAX_TEXT = 60
 
 def read_tables(node: Any) -> list[tuple[Table, int]]:
     """Return a protocol object's tables, each with the number of rows left out."""
-    found = []
-    for table in (declared(type(node))[1].tables or _neighbors)(node):
-        rows = iter(table.rows)
-        shown = [tuple(row) for row in islice(rows, MAX_ROWS)]
-        found.append((table._replace(rows=shown), sum(1 for _ in rows)))
-    return found
+    return [_bounded(table) for table in tables_of(node)]
 
 
-def _neighbors(node: Any) -> Iterator[Table]:
-    rows = ((edge.contact, edge.kind) for edge in node.neighbors())
-    yield Table("Neighbors", ("node", "kind"), rows)
-    state = ((name, repr(value)) for name, value in node.inspect().items())
-    yield Table("State", ("attribute", "value"), state)
+def nat_tables(
+    internet: Internet | None, address: Address, now_s: float
+) -> list[tuple[Table, int]]:
+    """Return the mappings of a node's NAT; on real sockets the kernel has them."""
+    nat = internet and internet.nat_of(address)
+    if not nat or not (mappings := nat.mappings(now_s)):
+        return []
+
+    def sender(who: Any) -> Any:
+        if isinstance(who, str):
+            return "any sender" if who == "anybody" else f"{who}, any port"
+        return Peer(internet.node_at(who) if internet else who)
+
+    rows = (
+        (Peer(inside), port, sender(who), round(left_s))
+        for inside, port, who, left_s in mappings
+    )
+    title = f"NAT table ({nat.home.kind}, {nat.home.outside})"
+    columns = ("inside", "outside port", "open for", "expires in (s)")
+    return [_bounded(Table(title, columns, rows))]
+
+
+def _bounded(table: Table) -> tuple[Table, int]:
+    rows = iter(table.rows)
+    shown = [tuple(row) for row in islice(rows, MAX_ROWS)]
+    return table._replace(rows=shown), sum(1 for _ in rows)
 
 
 def with_names(table: Table, more: int, names: Mapping[Any, str]) -> dict[str, Any]:

@@ -74,6 +74,14 @@ class Nat:
                 return inside
         return None
 
+    def mappings(self, now_s: float) -> list[tuple[Address, int, Any, float]]:
+        """Return (inside address, outside port, allowed sender, seconds left) rows."""
+        return [
+            (inside, port, who, until_s - now_s)
+            for (port, who), (inside, until_s) in self._holes.items()
+            if until_s > now_s
+        ]
+
     def _has_room(self, port: int, peer: Address) -> bool:
         return (port, peer) in self._holes or len(self._holes) < MAX_FLOWS
 
@@ -102,6 +110,10 @@ class Internet:
             host: nat for nat in self._at.values() for host, _ in nat.home.inside
         }
         self._public = {address[0]: address for address in public}
+
+    def nat_of(self, address: Address) -> Nat | None:
+        """Return the NAT in front of a node; None for a public node."""
+        return self._behind.get(address[0])
 
     def leave(
         self, source: Address, to: Address, now_s: float, rng: Chance

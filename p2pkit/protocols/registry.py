@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 from p2pkit.core import LocalProtocolError
 
 if TYPE_CHECKING:
-    from p2pkit.core.description import Description
+    from p2pkit.core.description import Description, Table
 
 GROUP = "p2pkit.protocols"
 """The entry-point group in which a package registers ``name = "module:Class"``."""
@@ -227,3 +227,16 @@ def describe(kind: type[Any]) -> Description:
     return replace(
         found, title=title or kind.__name__, summary=found.summary or first_line
     )
+
+
+def tables_of(node: Any) -> Iterator[Table]:
+    """Yield the tables that a protocol object declares, or its neighbors and state."""
+    from p2pkit.core.description import Table
+
+    if tables := declared(type(node))[1].tables:
+        yield from tables(node)
+        return
+    rows = ((edge.to, edge.kind) for edge in node.neighbors())
+    yield Table("Neighbors", ("node", "kind"), rows)
+    state = ((name, repr(value)) for name, value in node.inspect().items())
+    yield Table("State", ("attribute", "value"), state)
