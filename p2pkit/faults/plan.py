@@ -279,10 +279,18 @@ class Impairment:
         whose sum takes the place of the link's latency.
     node : Address, optional
         Only packets from or to this node; all if not given.
+    peer : Address, optional
+        Only packets between `node` and this one.
     """
 
-    def __init__(self, field: str, much: float, node: Address | None = None) -> None:
-        self.field, self.much, self.node = field, much, node
+    def __init__(
+        self,
+        field: str,
+        much: float,
+        node: Address | None = None,
+        peer: Address | None = None,
+    ) -> None:
+        self.field, self.much, self.node, self.peer = field, much, node, peer
 
     def judge(self, packet: Packet, rng: Chance) -> None:
         """Leave the packet to the next rule: its turn comes at the link."""
@@ -291,7 +299,8 @@ class Impairment:
 def _impaired(link: Link, impairments: list[Impairment], packet: Packet) -> Link:
     delay_s = 0.0
     for one in impairments:
-        if one.node not in (None, packet.source, packet.to):
+        ends = (None, packet.source, packet.to)
+        if one.node not in ends or one.peer not in ends:
             continue
         if one.field == "latency":
             delay_s = min(delay_s + one.much, LONGEST_S)

@@ -23,6 +23,9 @@ Link = tuple[str, str, str]
 """An edge of the overlay: name of who knows, name of who is known, and in which role,
 such as ``bucket``, ``successor``, ``active`` or ``stream``."""
 
+Fields = tuple[tuple[str, str], ...]
+"""The fields of a message: the name of each, and its value as text."""
+
 MAX_GONE = 1_000
 """Names of foreign peers that a merged frame takes out."""
 
@@ -96,6 +99,8 @@ class Mark(msgspec.Struct, frozen=True, gc=False):
     took_s: float = 0.0  # how long it took; 0 if not known
     size_bytes: int = 0  # the message's payload; 0 for the others
     ok: bool = True  # whether it arrived, or was answered
+    data: bytes = b""  # the message's payload, or the first bytes of a long one
+    fields: Fields = ()  # of a message that is too long to be decoded from `data`
 
 
 class Note(msgspec.Struct, frozen=True):
@@ -106,6 +111,9 @@ class Note(msgspec.Struct, frozen=True):
     # When it ended: `at_s` if it was over at once, None while it holds. When it ends
     # the note is told again with the same `at_s` and `text`.
     until_s: float | None = None
+    # Of a partition its groups, by name; of a cut or slow link its two ends, one each
+    groups: tuple[tuple[str, ...], ...] = ()
+    latency_s: float | None = None  # of a slow link
 
 
 class Frame(msgspec.Struct, frozen=True, kw_only=True):
@@ -485,9 +493,14 @@ def decoded(flight: Flight | Sighting, codec: Codec) -> str:
         message = codec.decode(flight.data)
     except RemoteProtocolError as error:
         return f"{len(flight.data)} bytes that do not decode: {error.reason}"
-    fields = getattr(message, "__struct_fields__", ())
-    lines = [f"  {name} = {_shown(getattr(message, name))}" for name in fields]
+    lines = [f"  {name} = {text}" for name, text in fields_of(message)]
     return "\n".join([type(message).__name__, *lines])
+
+
+def fields_of(message: Any) -> Fields:
+    """Return the fields of a decoded message; long values are truncated."""
+    names = getattr(message, "__struct_fields__", getattr(message, "_fields", ()))
+    return tuple((name, _shown(getattr(message, name))) for name in names)
 
 
 def _shown(value: Any) -> str:

@@ -45,6 +45,9 @@ __all__ = [
 ANSWERED = "answered"
 """The outcome of a step whose peer answered."""
 
+NAMED = 3
+"""Contacts that a caption names before it counts the rest."""
+
 
 def names(snapshot: Snapshot) -> dict[int, str]:
     """Return the name of each node by its id, for labels."""
@@ -184,7 +187,8 @@ class Hop(msgspec.Struct, frozen=True, gc=False):
     took_s : float
         Until the answer, or the arrival; 0 if not known.
     source, target : str
-        Names. A lookup's source is who named the peer that is asked.
+        Names of the sender and the receiver. In an iterative lookup the source is
+        always the node that looks up; in a recursive one, the peer that forwards.
     label : str
         The verb, the event's class, or the message's class.
     ok : bool
@@ -193,6 +197,10 @@ class Hop(msgspec.Struct, frozen=True, gc=False):
         Its place in the path, from 1.
     depth : int
         How many hops from where the path began, from 1; 0 if not known.
+    caption : str
+        What happens, such as ``n03 asks n00; n00 returns n20 and n08``.
+    returned : tuple of str
+        Names of the contacts in the reply.
     """
 
     at_s: float
@@ -203,6 +211,8 @@ class Hop(msgspec.Struct, frozen=True, gc=False):
     ok: bool
     number: int
     depth: int = 0
+    caption: str = ""
+    returned: tuple[str, ...] = ()
 
 
 def labels(snapshot: Snapshot) -> dict[Any, str]:
@@ -259,32 +269,58 @@ _NO_PATH = (
 
 
 def _asked(finished: Finished, source: str, named: Mapping[Any, str]) -> list[Hop]:
-    tree = referrers(finished)
-    rows = enumerate(finished.steps, start=1)
-    return [
-        Hop(
-            step.asked_s,
-            step.ended_s - step.asked_s,
-            source if (by := _asker(step, finished.steps, tree)) is None
-            else name_of(by, named),
-            name_of(step.peer, named),
-            finished.verb,
-            step.outcome == ANSWERED,
-            number,
-            max(step.hop, 1),
+    found = []
+    for number, step in enumerate(finished.steps, start=1):
+        before = _forwarder(step, finished.steps)
+        sender = source if before is None else name_of(before, named)
+        peer, took_s = name_of(step.peer, named), step.ended_s - step.asked_s
+        if before is not None:
+            text = f"{sender} forwards the request to {peer}"
+        elif _is_forwarded_by(step, finished.steps):
+            text = f"{sender} sends the request to {peer}"
+        elif step.hop > 1 and not any(one.returned for one in finished.steps):
+            text = f"{peer} answers {sender} from {step.hop} hops away"
+        else:
+            text = f"{sender} asks {peer}; {peer} {_reply(step, named)}"
+        ok, depth = step.outcome == ANSWERED, max(step.hop, 1)
+        hop = (step.asked_s, took_s, sender, peer, finished.verb, ok, number, depth)
+        returned = tuple(name_of(one, named) for one in step.returned)
+        found.append(Hop(*hop, text, returned))
+    return found
+
+
+def _forwarder(step: Step, steps: tuple[Step, ...]) -> int | None:
+    """Return the peer that passed a recursive lookup on; None if the asker sent it.
+
+    The asker cannot see when each peer had such a request, so its steps share times.
+    """
+    for other in steps:
+        is_same = (other.asked_s, other.ended_s) == (step.asked_s, step.ended_s)
+        if is_same and other.hop == step.hop - 1 and other.returned == (step.peer,):
+            return other.peer
+    before = [one for one in steps if one.hop == step.hop - 1]
+    if len(before) == 1 and not before[0].returned:  # a walk: no peer names another
+        return before[0].peer if before[0].ended_s <= step.asked_s else None
+    return None
+
+
+def _is_forwarded_by(step: Step, steps: tuple[Step, ...]) -> bool:
+    later = (one for one in steps if (one.peer,) == step.returned)
+    return any(_forwarder(one, steps) == step.peer for one in later)
+
+
+def _reply(step: Step, named: Mapping[Any, str]) -> str:
+    if step.outcome != ANSWERED:
+        return (
+            "times out" if step.outcome == "failed" else "has not answered by the end"
         )
-        for number, step in rows
-    ]  # fmt: skip
-
-
-def _asker(
-    step: Step, steps: tuple[Step, ...], tree: Mapping[int, int | None]
-) -> int | None:
-    """Return who sent us to a peer: who named it, or in a walk the one hop before."""
-    if tree[step.peer] is not None or step.hop <= 1:
-        return tree[step.peer]
-    before = [other.peer for other in steps if other.hop == step.hop - 1]
-    return before[0] if len(before) == 1 else None
+    shown = [name_of(one, named) for one in step.returned[:NAMED]]
+    if len(step.returned) > NAMED:
+        shown.append(f"{len(step.returned) - NAMED} more")
+    if not shown:
+        return "answers"
+    *others, last = shown
+    return f"returns {', '.join(others)} and {last}" if others else f"returns {last}"
 
 
 def _listed(
@@ -306,6 +342,8 @@ def _listed(
             row.kind,
             not row.lost,
             number,
+            caption=f"{row.source} sends {row.kind or 'a message'} to {row.target}"
+            + (f"; it is lost ({row.lost})" if row.lost else ""),
         )
         for number, row in enumerate(timed, start=1)
     ]
@@ -369,7 +407,8 @@ def _told(news: list[Hearing], named: Mapping[Any, str]) -> list[Hop]:
         teller = name_of(one.sender, named)
         depth[one.node] = depth.get(teller, 0) + 1
         hop = (one.at_s, 0.0, teller, one.node, one.kind, True, len(hops) + 1)
-        hops.append(Hop(*hop, depth[one.node]))
+        text = f"{one.node} first receives it from {teller}, at hop {depth[one.node]}"
+        hops.append(Hop(*hop, depth[one.node], text))
     return hops
 
 

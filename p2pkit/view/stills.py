@@ -40,10 +40,10 @@ def still(
         film. It is not changed.
     path : optional
         What to draw in, as `observe.paths.hops_of` takes it. Of a lookup, from
-        ``cluster.trace.of(Finished)``, lines run from who named a peer to that peer,
-        colored by hop, with the order of asking; what did not answer is dashed gray.
-        Of a rumor, by its id or one of its events, from who told to who heard. Of a
-        window of messages, from sender to receiver, colored by time.
+        ``cluster.trace.of(Finished)``, lines run from the sender of each request to the
+        peer asked, colored by hop, with the order of asking; what did not answer is
+        dashed gray. Of a rumor, by its id or one of its events, from who told to who
+        heard. Of a window of messages, from sender to receiver, colored by time.
     layout : str or mapping, optional
         See `view.layout.places`; chosen by what the overlay is if not given.
     color_by, size_by : str or mapping

@@ -17,6 +17,7 @@ import msgspec
 
 from p2pkit.cluster.live.telemetry import PACE_S, MarkNews, News, NodeNews, next_take_s
 from p2pkit.core import Address, ClusterError, Contact, Finished, Record, format_address
+from p2pkit.faults.plan import Impairment, Partition
 from p2pkit.observe.blocks import BlockTree
 from p2pkit.observe.epidemic import heard_in
 from p2pkit.observe.frames import (
@@ -73,9 +74,37 @@ class Newsroom:
         """Note something that holds from now on; `key` names it until it ends."""
         with self._lock:
             self._end(key)
-            self._holding[key] = note = Note(self._now(), text)
+            self._holding[key] = note = self._note(key, text)
             self._notes.append(note)
             self.cut()
+
+    def faults_of_link(self, a: str, b: str) -> list[Any]:
+        """Return the installed rules that cut or slow the link between two nodes."""
+        ends = sorted([(a,), (b,)])
+        with self._lock:
+            return [k for k, one in self._holding.items() if sorted(one.groups) == ends]
+
+    def _note(self, key: object, text: str) -> Note:
+        """Return the note of a fault, with the nodes that it separates."""
+        groups: Any = ()
+        latency_s = None
+        match getattr(key, "rules", ()):
+            case [Partition() as rule]:
+                groups = rule.groups
+            case [Impairment(field="latency", peer=tuple()) as slow]:
+                groups, latency_s = ([slow.node], [slow.peer]), slow.much
+        names = tuple(tuple(sorted(map(self.names.of_address, x))) for x in groups)
+        if [len(one) for one in names] == [1, 1]:
+            how = "cut" if latency_s is None else f"slowed to {1000 * latency_s:g} ms"
+            text = f"link {names[0][0]} to {names[1][0]} {how}"
+        # Time and text identify a note, and virtual time may stand still.
+        now_s, unique, count = self._now(), text, 1
+        while groups and any(
+            (one.at_s, one.text) == (now_s, unique) for one in self._holding.values()
+        ):
+            count += 1
+            unique = f"{text} {count}"
+        return Note(now_s, unique, None, names, latency_s)
 
     def holds(self, key: object) -> bool:
         """Tell whether what a key names has not ended."""
@@ -183,7 +212,7 @@ class Newsroom:
     def _end(self, key: object) -> None:
         note = self._holding.pop(key, None)
         if note is not None:
-            self._notes.append(Note(note.at_s, note.text, self._now()))
+            self._notes.append(msgspec.structs.replace(note, until_s=self._now()))
 
     def _mark(self, mark: Mark) -> None:
         if len(self._marks) < MAX_MARKS:
@@ -194,7 +223,8 @@ class Newsroom:
     def _mark_message(self, mark: MarkNews) -> None:
         target = self._stage.meet(mark.to)
         flight = (mark.at_s, mark.took_s, mark.size_bytes, mark.ok)
-        self._mark(Mark("message", mark.source, target, mark.kind, *flight))
+        content = mark.data, mark.fields
+        self._mark(Mark("message", mark.source, target, mark.kind, *flight, *content))
 
     def _mark_steps(self, name: str, event: Finished) -> None:
         for step in event.steps:

@@ -18,7 +18,7 @@ import msgspec
 from p2pkit.core import Address, Contact, Counters, Edge, Node, Sighting
 from p2pkit.core.driver import NodeState, Tallies
 from p2pkit.observe import NodeSnapshot
-from p2pkit.observe.frames import Holding
+from p2pkit.observe.frames import Fields, Holding, fields_of
 
 # News: what changed at a host's nodes, on its way to whoever makes frames of it.
 #
@@ -48,6 +48,8 @@ class MarkNews(msgspec.Struct, array_like=True):
     size_bytes: int
     took_s: float = 0.0
     ok: bool = True
+    data: bytes = b""
+    fields: Fields = ()
 
 
 class News(msgspec.Struct, array_like=True):
@@ -391,6 +393,9 @@ def _sum(tallies: Tallies) -> tuple[int, int]:
 RECENT = 50
 """Messages of one node that are kept to be looked at."""
 
+MAX_MARK_BYTES, HEAD_BYTES = 1_000, 256
+"""Maximum payload that a mark carries whole, and what it carries of a longer one."""
+
 MAX_PAIRS = 100_000
 """Pairs and kinds that a host counts apart; the rest is one sum a node."""
 
@@ -535,7 +540,10 @@ class Sampler:
         if self._room:
             self._room -= 1
             self._taken += 1
-            self._keep(MarkNews(name, to, kind, at_s, len(data)), data)
+            mark = MarkNews(name, to, kind, at_s, len(data), data=data)
+            if len(data) > MAX_MARK_BYTES:
+                mark.data, mark.fields = data[:HEAD_BYTES], fields_of(message)
+            self._keep(mark, data)
         self._look()
 
     def _keep(self, mark: MarkNews, data: bytes) -> None:

@@ -40,7 +40,7 @@ def lookup(*steps):
     return Record(9.0, "n0", Finished(1, "lookup", 0, True, 1.0, steps))
 
 
-def test_a_lookup_runs_from_who_named_a_peer():
+def test_an_iterative_lookup_runs_from_the_node_that_asks():
     record = lookup(
         Step(1 << 8, 1, 1.0, 1.1, "answered", (3 << 8,)),
         Step(2 << 8, 1, 1.0, 6.0, "failed"),
@@ -49,10 +49,27 @@ def test_a_lookup_runs_from_who_named_a_peer():
 
     hops = hops_of(record, named=NAMED)
 
-    assert lines(hops) == [("n0", "n1", 1), ("n0", "n2", 1), ("n1", "n3", 2)]
+    assert lines(hops) == [("n0", "n1", 1), ("n0", "n2", 1), ("n0", "n3", 2)]
+    assert [hop.caption for hop in hops] == [
+        "n0 asks n1; n1 returns n3",
+        "n0 asks n2; n2 times out",
+        "n0 asks n3; n3 answers",
+    ]
     assert [hop.ok for hop in hops] == [True, False, True]
     assert hops[2].took_s == pytest.approx(0.2)
     assert lines(hops_of(record.event, named=NAMED, source="n0")) == lines(hops)
+
+
+def test_a_recursive_lookup_runs_from_peer_to_peer():
+    record = lookup(
+        Step(1 << 8, 1, 1.0, 1.3, "answered", (2 << 8,)),
+        Step(2 << 8, 2, 1.0, 1.3, "answered"),
+    )
+
+    assert [hop.caption for hop in hops_of(record, named=NAMED)] == [
+        "n0 sends the request to n1",
+        "n1 forwards the request to n2",
+    ]
 
 
 def test_a_walk_runs_from_peer_to_peer_though_nobody_is_named():

@@ -24,13 +24,13 @@ def test_a_still_shows_every_node_and_says_how_many(overlay):
     assert {"alive", "paused", "dead", "foreign"} <= set(texts)
 
 
-def test_a_path_runs_from_who_named_a_peer_colored_by_hop(overlay, lookup):
+def test_a_path_runs_from_the_node_that_asks_colored_by_hop(overlay, lookup):
     path = still(overlay, path=lookup).picture.path
 
     assert [(one.source, one.target, one.number) for one in path] == [
         ("n00", "n04", 1),
         ("n00", "n03", 2),
-        ("n04", "n08", 3),
+        ("n00", "n08", 3),
     ]
     assert [one.color for one in path] == [HOP_COLORS[0], FAILED_COLOR, HOP_COLORS[1]]
     assert [one.dashed for one in path] == [False, True, False]
