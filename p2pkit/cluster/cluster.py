@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Self, overload
 
 import msgspec
 
+from p2pkit.cluster import cells
 from p2pkit.cluster.joining import deviation, join, settle
 from p2pkit.cluster.live.frames import MARKS_HZ, Feed
 from p2pkit.cluster.live.watching import LIMIT, Window
@@ -67,9 +68,9 @@ from p2pkit.cluster.packets.attackers import (
 )
 from p2pkit.cluster.packets.capture import LIMIT_BYTES, Capture, open_capture
 from p2pkit.cluster.processes.addresses import Addresses, require_size
+from p2pkit.cluster.processes.descriptors import require_descriptors
 from p2pkit.cluster.processes.launcher import Launcher, Network, local_launcher
 from p2pkit.cluster.processes.programs import Spawned
-from p2pkit.cluster.real import RealCarrier
 from p2pkit.cluster.routers.layout import Layout, Placement
 from p2pkit.cluster.run import (
     Call,
@@ -241,6 +242,7 @@ class Cluster:
         self._finish: Callable[[], object] | None = None
         self._state = "not started"
         self._is_compared = False  # whether it was told how the topology has changed
+        cells.track(self)
 
     # Starting and ending.
 
@@ -279,6 +281,7 @@ class Cluster:
     def close(self) -> None:
         """End every node and every process; `trace` and `seed` stay."""
         self._state = "closed"
+        cells.forget(self)
         if self._finish is not None:
             self._finish()
         if self._run is not None:
@@ -1251,6 +1254,8 @@ def make_run(task: Task, options: Options) -> tuple[Run, Path | None]:
 def _make_run(
     task: Task, options: Options, given: Launcher | None
 ) -> tuple[Run, Path | None]:
+    if options.carrier == "real":
+        require_descriptors(options.processes)
     if options.folder is not None:
         names = ("nodes", "processes", "carrier", "network")
         facts = {name: getattr(options, name) for name in names}
@@ -1263,6 +1268,8 @@ def _make_run(
     def make_carrier(on_gone: Callable[[int], None]) -> Carrier:
         if folder is None:
             return VirtualCarrier(task)
+        from p2pkit.cluster.real import RealCarrier  # imports zmq
+
         launcher = given or local_launcher(options.network)
         one_each = options.processes == options.nodes
         return RealCarrier(task, options.processes, one_each, launcher, folder, on_gone)

@@ -30,11 +30,11 @@ from p2pkit.cluster.processes.addresses import (
     require_size,
 )
 from p2pkit.cluster.processes.launcher import Launcher, Network
-from p2pkit.cluster.processes.wire import carry
 from p2pkit.cluster.run import Linked, Task
 from p2pkit.core import (
     Address,
     ClusterError,
+    MsgpackCodec,
     Protocol,
     Settings,
     brief,
@@ -160,7 +160,8 @@ def make_task(
 ) -> Task:
     """Return what every host is told, checked."""
     require_protocol(protocol_class)
-    carry(protocol_class.__mro__)
+    if isinstance(protocol_class.codec, MsgpackCodec):
+        protocol_class.codec.reported.clear()
     require_link(link)
     kind = protocol_class.Config
     if config is not None and not isinstance(config, kind):
@@ -313,7 +314,7 @@ def _addresses(bootstrap: Any) -> tuple[Address, ...]:
 
 def _folder(path: Any) -> Path | None:
     if path is None or isinstance(path, (str, os.PathLike)):
-        return None if path is None else Path(path)
+        return None if path is None else Path(path).absolute()  # survives %cd
     reason = f"run_folder is the path of a folder, not {brief(path)}"
     raise ClusterError(reason)
 
@@ -552,12 +553,11 @@ def private_folder() -> Path:
 
     The path of a Unix socket may have 107 bytes.
     """
-    base = tempfile.gettempdir()
-    return Path(
-        tempfile.mkdtemp(
-            prefix=f"p2pkit-{os.getpid()}-", dir="/tmp" if len(base) > 60 else base
-        )
-    )
+    base = os.path.abspath(tempfile.gettempdir())
+    # ZeroMQ takes its endpoints as UTF-8, which not every file name is.
+    fits = len(os.fsencode(base)) <= 60 and base.isprintable()
+    prefix = f"p2pkit-{os.getpid()}-"
+    return Path(tempfile.mkdtemp(prefix=prefix, dir=base if fits else "/tmp"))
 
 
 def note_start(folder: Path, task: Task, facts: dict[str, Any]) -> None:

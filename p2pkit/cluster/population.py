@@ -20,8 +20,6 @@ from p2pkit.cluster.live.telemetry import (
     Sampler,
     Telemetry,
 )
-from p2pkit.cluster.processes import wire
-from p2pkit.cluster.processes.wire import unpack
 from p2pkit.cluster.run import MAIN, Kind
 from p2pkit.core import (
     Address,
@@ -388,13 +386,9 @@ class Population:
 
     # Attackers: other kinds of nodes, and where all may send.
 
-    def do_enlist(self, number: int, code: bytes, lines: dict[str, list[str]]) -> None:
-        """Know one more kind of node; its class may be from a cell, with its lines."""
-        try:
-            self.kinds[number] = unpack(code)
-        except Exception as error:  # an import may raise anything
-            raise not_importable(error) from error
-        wire.install(lines)
+    def do_enlist(self, number: int, kind: Kind) -> None:
+        """Register another kind of node."""
+        self.kinds[number] = kind
 
     def do_confine(self, addresses: list[Address]) -> None:
         """Let every node here send to these addresses alone, from now on."""
@@ -493,6 +487,6 @@ def bug_error(name: str, error: Exception) -> ClusterError:
 def not_importable(error: Exception) -> ClusterError:
     """Return the error for a class that this process cannot load."""
     return ClusterError(
-        f"the host processes cannot load the protocol's class: {type(error).__name__}: "
+        f"the host processes cannot load a class or function: {type(error).__name__}: "
         f"{error}. Define it in a cell, or in a module that they can import"
     )

@@ -7,18 +7,17 @@ import socket
 import sys
 import threading
 import time
+import warnings
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from pathlib import Path
 from typing import Any
 
 from p2pkit.cluster.live import telemetry
-from p2pkit.cluster.processes import wire
 from p2pkit.cluster.processes.controller import Controller
 from p2pkit.cluster.processes.launcher import Launcher
 from p2pkit.cluster.processes.private import socket_refused
 from p2pkit.cluster.processes.programs import ANSWER_S, Programs, Spawned
-from p2pkit.cluster.processes.wire import pack
 from p2pkit.cluster.run import OnNews, Task
 from p2pkit.core import ClusterError, P2PError, Record, SpawnFailed
 from p2pkit.faults import Link
@@ -31,6 +30,8 @@ SIGNAL_S = 10.0
 """How long the supervisor may take to signal a process; it takes microseconds."""
 STEP_S = 0.05
 """Time between two looks at a condition, if nothing happens before."""
+MAX_WARNINGS = 100
+"""Maximum number of distinct warnings shown; the hosts' log has all of them."""
 FLUSH_S = 1.0
 """How long a closing cluster waits for the last records of its hosts."""
 
@@ -65,6 +66,7 @@ class RealCarrier:
         self._news = threading.Event()
         self._is_open = False
         self._printed: list[str] = []
+        self._warned: dict[str, bool] = {}  # whether each warning was shown
         self._programs = Programs(launcher)
         self._controller = Controller(launcher, folder, self._on_told, self._gone)
         self._fleet = self._controller.fleet
@@ -80,9 +82,9 @@ class RealCarrier:
         ours = [module] if module.startswith("p2pkit.") else []
         prepared = self._controller.open(list(sys.path), PRELOAD + ours)
         self._is_open = True
-        setup = _setup(self._task)  # while the supervisor prepares
+        self._code = self._pack_code()  # while the supervisor prepares
         self._all([prepared], "prepared")
-        self._start(list(range(self.hosts)), setup)
+        self._start(list(range(self.hosts)), self._task)
 
     def begin(self, host: int, command: str, *args: Any) -> Future[Any]:
         """Give a host a command; it fails at once if the host is gone."""
@@ -90,7 +92,7 @@ class RealCarrier:
 
     def grow(self, hosts: int, task: Task) -> list[int]:
         self.hosts, numbers = self.hosts + hosts, range(self.hosts, self.hosts + hosts)
-        self._start(list(numbers), _setup(task))
+        self._start(list(numbers), task)
         return list(numbers)
 
     def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
@@ -124,6 +126,11 @@ class RealCarrier:
         return timer
 
     def printed(self) -> str:
+        """Return what nodes printed, and repeat each of their warnings here once."""
+        for text, is_shown in list(self._warned.items()):
+            if not is_shown:
+                self._warned[text] = True
+                warnings.warn(text, stacklevel=4)
         printed, self._printed = self._printed, []
         return "".join(printed)
 
@@ -142,7 +149,7 @@ class RealCarrier:
             self.step()
 
     def revive(self, host: int, task: Task) -> None:
-        self._start([host], _setup(task))
+        self._start([host], task)
 
     def open_socket(self, family: int, kind: int, proto: int) -> socket.socket:
         """Open a socket in the network of the nodes.
@@ -176,7 +183,26 @@ class RealCarrier:
         finally:
             self._controller.close()
 
-    def _start(self, hosts: list[int], setup: dict[str, Any]) -> None:
+    def _pack_code(self) -> bytes:
+        """Pickle class and settings once, so that later hosts run the same code."""
+        kind, config = self._task.protocol_class, self._task.config
+        try:
+            return self._controller.packer.pack((kind, config), first=True)
+        except Exception as error:  # pickling may raise anything
+            reason = (
+                f"{kind.__name__} cannot be sent to the host processes: {error}. "
+                "Create locks, files and similar objects in its __init__, so that each "
+                "node has its own"
+            )
+            raise ClusterError(reason) from error
+
+    def _start(self, hosts: list[int], task: Task) -> None:
+        setup = {
+            "code": self._code,
+            "seed": task.seed,
+            "rules": task.rules,
+            "link": task.link,
+        }
         if self._fleet is not None:
             self._fleet.prepare(hosts)
         self._all(self._controller.launch(hosts), "started")
@@ -218,6 +244,9 @@ class RealCarrier:
             self._news.set()
         elif kind == "printed":
             self._printed.append(value)
+        elif kind == "warned":
+            if len(self._warned) < MAX_WARNINGS:
+                self._warned.setdefault(value, False)
         elif kind == "notes":
             if self._fleet is not None and (keep := self._fleet.on_notes):
                 keep(host, *value)
@@ -228,26 +257,3 @@ class RealCarrier:
         self._up.discard(host)
         self._on_gone(host)
         self._news.set()
-
-
-def _setup(task: Task) -> dict[str, Any]:
-    return {
-        "lines": wire.gather(task.protocol_class),
-        "code": _code(task),
-        "seed": task.seed,
-        "rules": task.rules,
-        "link": task.link,
-    }
-
-
-def _code(task: Task) -> bytes:
-    """Return the class and its settings as they go to the host processes."""
-    try:
-        return pack((task.protocol_class, task.config))
-    except Exception as error:  # what a class holds may raise anything
-        reason = (
-            f"{task.protocol_class.__name__} cannot be sent to the host processes: "
-            f"{error}. Make locks, files and the like in its __init__, where each node "
-            "has its own"
-        )
-        raise ClusterError(reason) from error

@@ -26,10 +26,8 @@ import msgspec
 from p2pkit.cluster.live.frames import Newsroom
 from p2pkit.cluster.live.telemetry import News, unfold
 from p2pkit.cluster.live.watching import Watching
-from p2pkit.cluster.processes import wire
 from p2pkit.cluster.processes.addresses import Addresses
 from p2pkit.cluster.processes.programs import Spawned
-from p2pkit.cluster.processes.wire import pack
 from p2pkit.core import (
     Address,
     ClusterError,
@@ -600,12 +598,10 @@ class Run:
 
     def enlist(self, orders: list[tuple[int, int]]) -> None:
         """Have hosts know kinds of nodes: numbers of hosts and of kinds."""
-        futures = []
-        for host, number in orders:
-            kind = self.kinds[number]
-            lines = wire.gather(kind.protocol_class)
-            begin = self.carrier.begin
-            futures.append(begin(host, "enlist", number, pack(kind), lines))
+        futures = [
+            self.carrier.begin(host, "enlist", number, self.kinds[number])
+            for host, number in orders
+        ]
         for one in futures:
             self.result(one, "enlist", COMMAND_S)
 

@@ -1,9 +1,13 @@
-"""Messages and codecs: what nodes say, and how it looks on the wire."""
+"""Messages and codecs: what nodes send, and its wire format."""
 
 from __future__ import annotations
 
+import re
 import struct
-from functools import partial
+import warnings
+from collections.abc import Callable
+from functools import reduce
+from operator import or_
 from typing import Any, Protocol, Self
 
 import msgspec
@@ -33,50 +37,62 @@ class Codec(Protocol):
 
 
 class MsgpackCodec:
-    """Codec for protocols without a wire format of their own: tagged msgpack.
+    """A codec for protocols without a wire format of their own: tagged MessagePack.
+
+    A message with a field that does not match its annotation is sent, and its receiver
+    rejects it. The sender warns once per field and cluster.
 
     Parameters
     ----------
     *types : type
         The message classes that may be sent and received.
     max_bytes : int
-        Longest message in bytes; 1200 fits any path without fragments.
+        Maximum size of a message; 1200 bytes fit any path without fragmentation.
 
     Attributes
     ----------
     types : tuple of type
         The message classes, as they were given.
+    reported : set of str
+        The fields that a warning has named; a new cluster clears it.
     """
 
     def __init__(self, *types: type[Message], max_bytes: int = 1200) -> None:
-        union: Any = types[0]
-        for one in types[1:]:
-            union = union | one
-        self.max_bytes = max_bytes
-        self.types = types
-        self._known = frozenset(types)
-        self._encode = msgspec.msgpack.Encoder().encode
-        self._decode = msgspec.msgpack.Decoder(union).decode
+        self.max_bytes, self.types = max_bytes, types
+        self._prepare()
+        self._decode = self._decoder()
 
-    def __reduce__(self) -> tuple[Any, ...]:
-        # A class from a cell goes to the host processes with its codec.
-        return partial(MsgpackCodec, max_bytes=self.max_bytes), self.types
+    def __getstate__(self) -> dict[str, Any]:
+        made = ("_known", "_encode", "_decode", "reported")
+        return {key: value for key, value in vars(self).items() if key not in made}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        vars(self).update(state)
+        self._prepare()
+        self._decode = self._decode_first  # unpickled classes may be incomplete yet
+
+    def _prepare(self) -> None:
+        self.reported: set[str] = set()
+        self._known = frozenset(self.types)
+        self._encode = msgspec.msgpack.Encoder().encode
+
+    def _decoder(self) -> Callable[[bytes], Any]:
+        return msgspec.msgpack.Decoder(reduce(or_, self.types)).decode
+
+    def _decode_first(self, data: bytes) -> Any:
+        self._decode = self._decoder()
+        return self._decode(data)
 
     def encode(self, message: Message) -> bytes:
-        """Return the msgpack bytes of `message`.
+        """Return the MessagePack encoding of `message`.
 
         Raises
         ------
         LocalProtocolError
-            If they are more than `max_bytes`, or no peer could read them.
+            If it exceeds `max_bytes`, or its class is not one of `types`.
         """
         if type(message) not in self._known:
-            names = ", ".join(one.__name__ for one in self.types)
-            reason = (
-                f"{type(message).__name__} is none of this protocol's messages: add it "
-                f"to its codec, which is MsgpackCodec({names})"
-            )
-            raise LocalProtocolError(reason)
+            raise LocalProtocolError(self._unknown(type(message).__name__))
         data = self._encode(message)
         if len(data) > self.max_bytes:
             reason = (
@@ -84,7 +100,35 @@ class MsgpackCodec:
                 f"{self.max_bytes} that one message may have"
             )
             raise LocalProtocolError(reason)
+        # Only the sender can tell a mistake from corruption or an attack.
+        try:
+            self._decode(data)
+        except msgspec.ValidationError as error:
+            self._report(type(message).__name__, str(error))
         return data
+
+    def _unknown(self, name: str) -> str:
+        names = [one.__name__ for one in self.types]
+        if name in names:
+            return (
+                f"this protocol's codec has another class named {name}: if its cell "
+                "ran again, also run the protocol's cell again and start a new cluster"
+            )
+        return (
+            f"{name} is none of this protocol's messages: add it to its codec, which "
+            f"is MsgpackCodec({', '.join(names)})"
+        )
+
+    def _report(self, name: str, error: str) -> None:
+        problem, _, path = error.partition(" - at ")
+        field = name + re.sub(r"`key` in |[`$]|\[.*?\]", "", path)
+        if field not in self.reported:
+            self.reported.add(field)
+            reason = (
+                f"{field} has an invalid value ({problem}), so receivers drop the "
+                "message; send a value of the declared type or change the annotation"
+            )
+            warnings.warn(reason, stacklevel=4)
 
     def decode(self, data: bytes) -> Message:
         """Return the message in `data`.
@@ -92,7 +136,7 @@ class MsgpackCodec:
         Raises
         ------
         RemoteProtocolError
-            If the bytes are too many, no msgpack, or none of the messages.
+            If the data is too long, is not MessagePack, or is none of `types`.
         """
         if len(data) > self.max_bytes:
             raise RemoteProtocolError("message too long")  # noqa: EM101, TRY003

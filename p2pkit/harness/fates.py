@@ -16,6 +16,7 @@ from zlib import crc32
 from msgspec.structs import replace
 
 from p2pkit.core import Address
+from p2pkit.core.hashing import stable_hash
 from p2pkit.faults import Chance, Link, Packet
 from p2pkit.faults import Verdict as Fate
 
@@ -103,8 +104,7 @@ class Booked(Link, frozen=True, kw_only=True):
             at_s = packet.at_s
             way.place = way.place + 1 if way.at_s == at_s else 0
             way.at_s = at_s
-            # Numbers, unlike texts, have the same hash in every process.
-            book.dice.state = hash((book.luck, way.mark, at_s, way.place)) & WORD
+            book.dice.state = stable_hash((book.luck, way.mark, at_s, way.place)) & WORD
             found = Link.judge(self, packet, book.dice)
         way.fates.append(found)
         return found

@@ -1,4 +1,4 @@
-"""Many runs at a time, on all processors."""
+"""Run a function on many cases in parallel, in worker processes."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from threading import Thread
 from types import ModuleType
 from typing import TypeVar
 
-from p2pkit.cluster.processes.wire import pack, unpack
+from p2pkit.cluster.processes.pickling import Packer, pack_back, unpack
 from p2pkit.core.driver import patient_collector
 
 GLANCE_S = 0.001
-"""For the threads of a pool to pass work on: beside a busy one they may get no turn."""
+"""Pause that lets the threads of the pool run; a busy main thread starves them."""
 
 C = TypeVar("C")
 T = TypeVar("T")
@@ -33,23 +33,24 @@ def spread(
     *,
     here_too: bool = False,
 ) -> Iterator[tuple[int, T]]:
-    """Yield the place of each case, and what a run gives for it, as they end.
+    """Yield the index and the result of each case, in order of completion.
 
-    At most so many are done at a time; as many as there are processors if not given.
-    With `here_too`, this process is one of them, and works while the others start.
-    `run` and `cases` may come from a notebook's cell.
+    `most` limits the number of processes (default: one per processor). With `here_too`
+    this process is one of them and works while the others start. Workers run the code
+    that is loaded here, whether it comes from a cell or from a file edited since.
     """
-    context = get_context("spawn")  # whoever asks may have threads
+    packer = Packer()
+    work = packer.pack(run, first=True)
+    context = get_context("spawn")  # the caller may have threads
     need, asker = context.Pipe(duplex=False)
     others = max(1, min(most or os.cpu_count() or 1, len(cases)) - here_too)
     pool = ProcessPoolExecutor(others, context, _help, (need,))
-    work = pack(run)
     left, given = deque(enumerate(cases)), dict[Future[bytes], int]()
     try:
         while left or given:
             while left and len(given) < min(3 * others, others + len(left) // 2):
                 place, case = left.popleft()
-                given[_submit(pool, work, pack(case))] = place
+                given[_submit(pool, work, packer.pack(case))] = place
             if here_too and left:
                 wait(given, GLANCE_S)
                 place, case = left.popleft()
@@ -65,9 +66,9 @@ def spread(
 
 
 def _submit(pool: ProcessPoolExecutor, work: bytes, case: bytes) -> Future[bytes]:
-    """Hand a case over, which may start a process.
+    """Submit a case, which may start a worker.
 
-    That inherits neither our script, which would do all cases again, nor Ctrl-C.
+    The worker must not import the main script, which would run again, nor get Ctrl-C.
     """
     with ExitStack() as undo:
         if sys.platform != "win32":
@@ -79,7 +80,7 @@ def _submit(pool: ProcessPoolExecutor, work: bytes, case: bytes) -> Future[bytes
 
 
 def _help(need: Connection) -> None:
-    """Let Ctrl-C be the asker's, and end when it needs no help, however it ends."""
+    """Set up a worker: ignore Ctrl-C, and exit when the caller closes the pipe."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
 
     def follow() -> None:
@@ -94,4 +95,4 @@ _load = lru_cache(maxsize=1)(unpack)
 
 @patient_collector()
 def _do(work: bytes, case: bytes) -> bytes:
-    return pack(_load(work)(unpack(case)))
+    return pack_back(_load(work)(unpack(case)))

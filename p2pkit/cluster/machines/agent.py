@@ -18,7 +18,8 @@ import msgspec
 import zmq
 
 from p2pkit.cluster.processes.launcher import Launcher, local_launcher
-from p2pkit.cluster.processes.wire import Handover, connect_dealer
+from p2pkit.cluster.processes.sockets import connect_dealer
+from p2pkit.cluster.processes.wire import Handover
 from p2pkit.core import ControlLost, SpawnFailed
 
 _RELEASE = sys.modules["p2pkit"].__version__  # no room imports the package above it

@@ -21,7 +21,6 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from p2pkit.cluster.machines import agent
 from p2pkit.cluster.machines.fleet import Fleet
 from p2pkit.cluster.processes.launcher import END_S
 from p2pkit.cluster.processes.wire import Handover
@@ -142,6 +141,8 @@ class DaskWorkers:
 
     def start(self, machine: int, handover: Handover, identity: bytes) -> None:
         """Submit an agent to a machine's worker, or to one that took its place."""
+        from p2pkit.cluster.machines import agent  # imports zmq
+
         if machine in self._tasks:
             self.addresses[machine] = self._successor(self.addresses[machine])
         self._tasks[machine] = self._client.submit(
@@ -204,6 +205,8 @@ def _be_agent(
     handover: Handover, identity: bytes, interface: str | None, versions: str
 ) -> str:
     """Run in a worker for as long as the cluster lives; return why it has ended."""
+    from p2pkit.cluster.machines import agent
+
     if versions != agent.VERSIONS:
         return f"it has {agent.VERSIONS}: install {versions} on all machines"
     dask = _distributed()
@@ -232,6 +235,8 @@ def _outcome(task: Any, timeout_s: float) -> str:
     try:
         return str(task.result(timeout_s))
     except Exception as error:  # noqa: BLE001  # whatever kept it from running
+        from p2pkit.cluster.machines import agent
+
         return f"{error!r}. Scheduler and workers need {agent.VERSIONS}"
 
 

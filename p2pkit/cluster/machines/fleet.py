@@ -15,15 +15,17 @@ from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
-import zmq
 
 from p2pkit.cluster.processes.launcher import Channel, Death, done
 from p2pkit.cluster.processes.wire import Handover
 from p2pkit.core import Address, ClusterError, SpawnFailed, format_address
 from p2pkit.net.node import open_socket
+
+if TYPE_CHECKING:
+    import zmq
 
 PING_S = 0.25
 """Time between two pings of a machine."""
@@ -117,6 +119,8 @@ class Fleet:
         self, router: zmq.Socket[bytes], post: Callable[[Callable[[], None]], None]
     ) -> str:
         """Bind the controller's socket, and say where; `post` leads to its thread."""
+        import zmq  # not at the top: virtual time runs without it
+
         self._router, self._post = router, post
         try:
             router.bind(f"tcp://{format_address(self._listen)}")
@@ -253,6 +257,8 @@ class Fleet:
             self._bury(machine, machine.gone or "has hung up")
 
     def _send(self, identity: bytes, *order: Any) -> bool:
+        import zmq
+
         data = msgspec.msgpack.encode(order)
         try:
             self._router.send_multipart([identity, data], zmq.NOBLOCK)

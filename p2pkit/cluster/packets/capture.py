@@ -163,7 +163,7 @@ def _ends(names: Names) -> dict[str, str]:
 def packets_at(path: str | os.PathLike[str] | None) -> Packets:
     """Return the packets of a file to be; of one that goes with them if not named."""
     if path is not None:
-        return Packets(path)
+        return Packets(Path(path).absolute())  # survives %cd
     folder = tempfile.mkdtemp(prefix="p2pkit-capture-")
     packets = Packets(Path(folder) / "capture.pcapng")
     remove: Callable[..., None] = shutil.rmtree

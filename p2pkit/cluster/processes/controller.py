@@ -7,6 +7,7 @@ through a queue and wait for a `Future`; so Ctrl-C ends a wait and nothing else.
 from __future__ import annotations
 
 import itertools
+import pickle
 import socket
 import threading
 from collections import deque
@@ -20,23 +21,21 @@ import zmq
 
 from p2pkit.cluster.machines.fleet import Fleet
 from p2pkit.cluster.processes.launcher import Death, Launcher
-from p2pkit.cluster.processes.wire import (
+from p2pkit.cluster.processes.pickling import Packer, unpack
+from p2pkit.cluster.processes.sockets import (
     MAX_IN_FLIGHT,
     DoorKeeper,
-    Handover,
     bind_router,
     make_keys,
-    pack,
-    unpack,
-    unpack_value,
 )
+from p2pkit.cluster.processes.wire import Handover, unpack_value
 from p2pkit.core import ClusterError, ControlLost, SpawnFailed
 
 LOOK_MS = 250
 """How often to look for what nothing tells of: some deaths, a connection come back."""
 
-TOLD = ("records", "news", "printed", "notes")
-"""What hosts tell unasked."""
+TOLD = ("records", "news", "printed", "warned", "notes")
+"""The kinds of message that hosts send without a request."""
 
 LOG_LINES = 12
 """Lines of a host's log that go into the error when it did not start."""
@@ -81,6 +80,7 @@ class Controller:
         self._wake, self._woken = socket.socketpair()
         self._wake.setblocking(False)
         self._closing = False
+        self.packer = Packer()
 
     def open(self, sys_path: list[str], preload: list[str]) -> Future[None]:
         """Bind, open the launcher, and start the thread; its future is returned."""
@@ -108,7 +108,7 @@ class Controller:
         """Give a host a command; the future ends with its reply, or with its life."""
         future: Future[Any] = Future()
         call = next(self._calls)
-        data = pack((call, command, args))
+        data = pickle.dumps((call, command, self._pack(args)))
         self._post(lambda: self._give(host, call, data, future))
         return future
 
@@ -118,6 +118,16 @@ class Controller:
         self._rouse()
         if threading.current_thread() is not self._thread:
             self._thread.join()
+
+    def _pack(self, args: tuple[Any, ...]) -> bytes:
+        try:
+            return self.packer.pack(args)
+        except Exception as error:  # pickling may raise anything
+            reason = (
+                f"an argument cannot be sent to the host processes: {error}; pass "
+                "plain values"
+            )
+            raise ClusterError(reason) from error
 
     def _listen(self) -> str:
         if self.fleet is None:
@@ -241,6 +251,8 @@ class Controller:
         elif kind in TOLD:
             if outcome == kind:
                 self._on_told(link.number, kind, number, value)
+            else:
+                self._on_told(link.number, "warned", 0, f"{kind} were lost: {value}")
         # Nobody waits any more if the host died after it said this.
         elif (future := link.pending.pop(number, None)) is not None:
             if outcome == "done":
@@ -266,7 +278,7 @@ class Controller:
         link.unsent.clear()
         if self.fleet is not None:  # on a machine that is only silent it still runs
             with suppress(zmq.ZMQError):
-                order = [link.identity, pack((0, "exit", ()))]
+                order = [link.identity, pickle.dumps((0, "exit", self._pack(())))]
                 self._router.send_multipart(order, zmq.NOBLOCK)
         if not link.ready.done():
             reason = f"host {number} did not start: {why}{self._log_tail()}"

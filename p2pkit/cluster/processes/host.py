@@ -9,6 +9,7 @@ import os
 import signal
 import sys
 import threading
+import warnings
 from collections.abc import Callable
 from typing import Any, cast
 
@@ -20,15 +21,14 @@ from p2pkit.cluster.live import telemetry as snapshots
 from p2pkit.cluster.live.telemetry import Thrift, next_beat_s
 from p2pkit.cluster.packets.holding import HOLD_S, WiredPopulation
 from p2pkit.cluster.population import Population, not_importable
-from p2pkit.cluster.processes import wire
+from p2pkit.cluster.processes.pickling import unpack
+from p2pkit.cluster.processes.sockets import connect_dealer
 from p2pkit.cluster.processes.wire import (
     Handover,
-    connect_dealer,
     pack_error,
     pack_news,
     pack_records,
     pack_reply,
-    unpack,
 )
 from p2pkit.core import ClusterError, Operation, Record
 from p2pkit.core.driver import patient_collector
@@ -88,6 +88,7 @@ class Host:
         self._loop = asyncio.get_running_loop()
         self._prints = Prints(self._loop, self._send_printed)
         sys.stdout = self._prints
+        self._log_warning, warnings.showwarning = warnings.showwarning, self._on_warning
         self._setup: asyncio.Future[tuple[int, dict[str, Any]]]
         self._setup = self._loop.create_future()
         self._listen(self._dealer, self._on_message)
@@ -100,7 +101,6 @@ class Host:
             self._send(pack_error(call, not_importable(error)))
             await self._loop.create_future()  # until the controller ends us
             return
-        wire.install(setup["lines"])
         plan = Plan(setup["rules"], setup["link"])
         network = Network(
             seed=setup["seed"],
@@ -138,7 +138,12 @@ class Host:
         self._loop.call_soon(self._pump)
 
     def _on_message(self, frames: list[bytes]) -> None:
-        call, command, args = unpack(frames[0])
+        call, command, packed = unpack(frames[0])
+        try:
+            args = unpack(packed)
+        except Exception as error:  # noqa: BLE001  # unpickling may raise anything
+            self._send(pack_error(call, not_importable(error)))
+            return
         if command == "setup":
             self._setup.set_result((call, args[0]))
         elif command == "exit":
@@ -163,12 +168,12 @@ class Host:
             if not self._dealer.poll(int(left_s * 1000) + 1):
                 continue
             frames = self._dealer.recv_multipart(zmq.NOBLOCK)
-            number, command, args = unpack(frames[0])
+            number, command, _ = unpack(frames[0])
             if command == "release":
                 self._send(pack_reply("done", number, None))
                 break
             if command in WHILE_HELD:
-                self._obey(number, command, args)
+                self._on_message(frames)
             else:
                 later.append(frames)
         for frames in later:
@@ -207,6 +212,18 @@ class Host:
         if not self._records:
             self._loop.call_later(BATCH_S, self._send_records)
         self._records.append(record)
+
+    def _on_warning(
+        self, message: Warning | str, category: type[Warning], *where: Any, **more: Any
+    ) -> None:
+        """Log a warning, and send those meant for users to the controller."""
+        self._log_warning(message, category, *where, **more)
+        if issubclass(category, UserWarning):
+            data = pack_reply("warned", 0, str(message))
+            if threading.current_thread() is threading.main_thread():
+                self._send(data)
+            else:
+                self._loop.call_soon_threadsafe(self._send, data)
 
     def _send_notes(self, data: bytes) -> None:
         self._send(pack_reply("notes", 0, (os.getpid(), data)))

@@ -1,0 +1,122 @@
+"""Close the cluster that a notebook cell leaves behind when it runs again.
+
+Rebinding a variable does not free a cluster that ``Out``, a traceback or a live view
+still refers to. So after each cell a cluster is closed if the cell that created it has
+run again and none of the user's variables leads to it.
+"""
+
+from __future__ import annotations
+
+import gc
+import re
+import sys
+import threading
+from collections import deque
+from collections.abc import Iterable, Iterator
+from types import FrameType, FunctionType, ModuleType
+from typing import Any, Protocol
+from weakref import WeakKeyDictionary, WeakSet
+
+from p2pkit.cluster.processes.modules import is_own
+
+MAX_OBJECTS = 1_000_000
+"""Maximum number of objects searched after a cell; beyond it clusters stay open."""
+
+_HISTORY = re.compile(r"_{1,3}|_\d+|_oh|Out")
+"""The variables in which IPython keeps the results of cells."""
+
+
+class Closable(Protocol):
+    """What this module needs of a cluster."""
+
+    def close(self) -> None:
+        """Stop the cluster."""
+
+
+class Notebook:
+    """The clusters that the cells of one IPython shell have created."""
+
+    def __init__(self, shell: Any) -> None:
+        self._shell = shell
+        self.new: WeakSet[Closable] = WeakSet()  # of the cell that is running
+        self._cells: WeakKeyDictionary[Closable, str] = WeakKeyDictionary()
+        self._replaced: WeakSet[Closable] = WeakSet()
+        shell.events.register("post_run_cell", self._after_cell)
+
+    def _after_cell(self, result: Any) -> None:
+        if result is None:  # the cell was cancelled
+            return
+        # Where a front end sends no cell ids, the same text counts as the same cell.
+        cell = result.info.cell_id or result.info.raw_cell
+        self._replaced |= {one for one, its in self._cells.items() if its == cell}
+        self._cells.update(dict.fromkeys(self.new, cell))
+        self.new.clear()
+        for one in self._unreachable(self._replaced):
+            self.forget(one)
+            one.close()
+
+    def forget(self, cluster: Closable) -> None:
+        """Stop tracking a cluster."""
+        self.new.discard(cluster)
+        self._replaced.discard(cluster)
+        self._cells.pop(cluster, None)
+
+    def _unreachable(self, clusters: Iterable[Closable]) -> list[Closable]:
+        left, shell = {id(one): one for one in clusters}, self._shell
+        if not left:
+            return []
+        # The shell leads to everything, and a cluster to many objects.
+        ends = [shell, getattr(shell, "kernel", None), shell.user_ns, *self._cells]
+        seen = {id(one) for one in (*ends, shell.user_ns.get("_oh"))}
+        todo = deque(self._roots())
+        while todo and left:
+            one = todo.popleft()
+            left.pop(id(one), None)
+            if id(one) not in seen:
+                seen.add(id(one))
+                todo += filter(gc.is_tracked, _referents(one))
+                if len(seen) > MAX_OBJECTS:
+                    return []
+        return list(left.values())
+
+    def _roots(self) -> Iterator[Any]:
+        """Yield the user's global variables, and the local ones of their threads."""
+        space = self._shell.user_ns
+        yield from (v for k, v in list(space.items()) if not _HISTORY.fullmatch(k))
+        frame: FrameType | None
+        for thread, frame in sys._current_frames().items():
+            while frame is not None and thread != threading.get_ident():
+                if frame.f_globals is space:
+                    yield from list(frame.f_locals.values())
+                frame = frame.f_back
+
+
+def _referents(value: Any) -> Iterable[Any]:
+    """Return what an object refers to, without entering the globals of libraries."""
+    kind = type(value)
+    if kind is FunctionType:
+        return value.__closure__, value.__defaults__, value.__kwdefaults__, vars(value)
+    if issubclass(kind, (ModuleType, type)):
+        home = vars(value).get("__module__" if issubclass(kind, type) else "__name__")
+        if not (isinstance(home, str) and (home == "__main__" or is_own(home))):
+            return ()
+    return () if kind is FrameType else gc.get_referents(value)
+
+
+_notebooks: dict[Any, Notebook] = {}
+
+
+def track(cluster: Closable) -> None:
+    """Note that the running cell has created a cluster, if this is IPython."""
+    ipython = sys.modules.get("IPython")  # a shell has imported it already
+    shell = ipython.get_ipython() if ipython is not None else None
+    if shell is not None and threading.current_thread() is threading.main_thread():
+        if shell not in _notebooks:
+            _notebooks[shell] = Notebook(shell)
+        _notebooks[shell].new.add(cluster)
+
+
+def forget(cluster: Closable) -> None:
+    """Stop tracking a cluster that was closed."""
+    for one in _notebooks.values():
+        one.forget(cluster)

@@ -1,0 +1,162 @@
+"""Classes pickled by value, where cloudpickle alone would change their behavior.
+
+Each class has a token, so one that travels to another process and back is the same
+class again. It is created empty and filled afterwards, which lets classes refer to each
+other. A msgspec struct needs its field names at creation, but not yet their types.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+import typing
+import uuid
+from collections.abc import Callable
+from contextlib import suppress
+from types import new_class
+from typing import Any
+from weakref import WeakKeyDictionary, WeakSet, WeakValueDictionary
+
+import msgspec
+
+Reduced = tuple[Any, ...]
+"""What ``__reduce__`` returns."""
+
+STRUCT_OPTIONS = (
+    "frozen", "eq", "order", "array_like", "gc", "repr_omit_defaults", "omit_defaults",
+    "forbid_unknown_fields", "weakref", "dict", "cache_hash", "tag", "tag_field",
+)  # fmt: skip
+"""The options of a struct class, which its `__struct_config__` reports."""
+
+_GENERATED = (
+    "__struct_",
+    "__msgspec_",
+    "__slots__",
+    "__dict__",
+    "__weakref__",
+    "_abc_",
+)
+"""Prefixes of the attributes that a struct class gets when it is created or used."""
+
+received: WeakSet[type] = WeakSet()
+"""The classes that this process has received by value."""
+
+_tokens: WeakKeyDictionary[type, str] = WeakKeyDictionary()
+_classes: WeakValueDictionary[str, type] = WeakValueDictionary()
+_empty: WeakSet[type] = WeakSet()
+
+
+def reduce_received(kind: type) -> Reduced:
+    """Refer to a class that the other process has sent, and so already has."""
+    return _known, (_tokens[kind],)
+
+
+def reduce_class(kind: Any, generic: Reduced) -> Reduced:
+    """Return how to rebuild a class; `generic` is cloudpickle's way."""
+    if kind not in _tokens:
+        _tokens[kind] = uuid.uuid4().hex
+        _classes[_tokens[kind]] = kind
+    make, args, (attributes, _), _, _, _ = generic
+    attributes = {
+        key: value
+        for key, value in attributes.items()
+        if not key.startswith("__msgspec_")  # caches that cannot be pickled
+    }
+    if "__annotations__" in attributes:
+        attributes["__annotations__"] = _resolved(kind, attributes["__annotations__"])
+    fill, members = generic[-1], {}
+    if issubclass(kind, msgspec.Struct):
+        make, args = _make_struct, _struct_shape(kind)
+        attributes = {
+            key: value
+            for key, value in attributes.items()
+            if key not in kind.__struct_fields__ and not key.startswith(_GENERATED)
+        }
+    elif issubclass(kind, enum.Enum):  # its `__init__` may have set attributes
+        members = {one.name: vars(one) for one in kind}
+        for alias in kind.__members__:
+            attributes.pop(alias, None)
+        args = (*args[:3], {k: v.value for k, v in kind.__members__.items()}, *args[4:])
+    state = fill, attributes, members
+    return (
+        _make,
+        (_tokens[kind], kind.__qualname__, make, args),
+        state,
+        None,
+        None,
+        _fill,
+    )
+
+
+def _resolved(kind: type, annotations: dict[str, Any]) -> dict[str, Any]:
+    """Evaluate the field types that are strings: the receiver lacks their namespace."""
+    has_fields = dataclasses.is_dataclass(kind) or issubclass(
+        kind, (msgspec.Struct, tuple, dict)
+    )
+    if has_fields:
+        # An undefined name matters only to a codec, which reports it when it is made.
+        with suppress(NameError, TypeError):
+            hints = typing.get_type_hints(kind, include_extras=True)
+            return {key: hints[key] for key in annotations}
+    return annotations
+
+
+def _struct_shape(kind: Any) -> tuple[Any, ...]:
+    names, defaults = kind.__struct_fields__, kind.__struct_defaults__
+    own = [one for one in kind.__annotations__ if one in names]
+    options = {one: getattr(kind.__struct_config__, one) for one in STRUCT_OPTIONS}
+    options["rename"] = dict(zip(names, kind.__struct_encode_fields__, strict=True))
+    options["kw_only"] = any(one not in kind.__match_args__ for one in own)
+    options["metaclass"] = type(kind)
+    body = {"__module__": kind.__module__, "__annotations__": dict.fromkeys(own, Any)}
+    factories = {}
+    for name, default in zip(reversed(names), reversed(defaults), strict=False):
+        if name not in own or default is msgspec.NODEFAULT:
+            continue
+        if type(default).__module__ == "msgspec._core" and hasattr(default, "factory"):
+            factories[name] = default.factory
+        else:
+            body[name] = default
+    bases = vars(kind).get("__orig_bases__", kind.__bases__)
+    return kind.__name__, bases, options, body, factories, "__post_init__" in vars(kind)
+
+
+def _make_struct(
+    name: str,
+    bases: tuple[Any, ...],
+    options: dict[str, Any],
+    body: dict[str, Any],
+    factories: dict[str, Callable[[], Any]],
+    has_post_init: bool,
+) -> type:
+    body |= {key: msgspec.field(default_factory=one) for key, one in factories.items()}
+    if has_post_init:  # msgspec looks it up once, before the real one is filled in
+        body["__post_init__"] = lambda self: vars(kind)["__post_init__"](self)
+    kind: type = new_class(
+        name, bases, options, lambda namespace: namespace.update(body)
+    )
+    return kind
+
+
+def _known(token: str) -> type:
+    return _classes[token]
+
+
+def _make(token: str, name: str, make: Callable[..., type], args: Reduced) -> type:
+    kind = _classes.get(token)
+    if kind is None:
+        kind = _classes[token] = make(*args)
+        kind.__qualname__, _tokens[kind] = name, token
+        received.add(kind)
+        _empty.add(kind)
+    return kind
+
+
+def _fill(kind: Any, state: Reduced) -> None:
+    """Fill a new class; one that is in use keeps its methods and their globals."""
+    if kind in _empty:
+        _empty.discard(kind)
+        fill, attributes, members = state
+        fill(kind, (attributes, {}))
+        for name, values in members.items():
+            vars(kind[name]).update(values)

@@ -1,0 +1,250 @@
+"""The user's own modules: other processes must run the version that is loaded here.
+
+A module whose file is older than this interpreter is sent as source and imported from
+that, so later edits and changes of directory do not matter. A newer file may differ
+from what was imported, so its classes and functions are pickled by value, like those of
+a notebook cell.
+"""
+
+from __future__ import annotations
+
+import ast
+import importlib.util
+import linecache
+import os
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import cache, lru_cache
+from importlib.abc import Loader, MetaPathFinder
+from importlib.machinery import ModuleSpec, PathFinder
+from pathlib import Path
+from types import CodeType, FunctionType, ModuleType
+from typing import Any, NamedTuple
+
+from p2pkit.core.events import NOT_OWN
+
+
+class Source(NamedTuple):
+    """The text of a module and where it came from."""
+
+    file: str
+    text: str
+    folders: list[str] | None  # the `__path__` of a package
+
+
+class Modules:
+    """Decides once per module how it is sent, so that all receivers get the same."""
+
+    def __init__(self) -> None:
+        self._by_value: dict[str, bool] = {}
+        self._sources: dict[str, dict[str, Source]] = {}
+
+    def by_value(self, name: str) -> bool:
+        """Return whether importing the module elsewhere could give different code."""
+        if name not in self._by_value:
+            self._by_value[name] = name == "__main__" or (
+                is_own(name)
+                and (
+                    not _is_findable(name)
+                    or any(map(is_newer, self.sources(name) or [name]))
+                )
+            )
+        return self._by_value[name]
+
+    def prefer_source(self) -> bool:
+        """Send as source what was to go by value; return whether there was any."""
+        names = [
+            name
+            for name, by_value in self._by_value.items()
+            if by_value and name != "__main__" and self.sources(name)
+        ]
+        for name in names:
+            self._by_value |= dict.fromkeys(self.sources(name), False)
+        return bool(names)
+
+    def sources(self, name: str) -> dict[str, Source]:
+        """Return the source of a module and of the user's modules that it imports."""
+        if name not in self._sources:
+            found: dict[str, Source] = {}
+            todo = [name]
+            while todo:
+                one = todo.pop()
+                if one not in found and is_own(one):
+                    found[one] = source = _read(sys.modules[one])
+                    package = sys.modules[one].__package__ or ""
+                    todo += [one.rpartition(".")[0], *_imports(source.text, package)]
+            self._sources[name] = found if found and found[name].text else {}
+        return self._sources[name]
+
+
+def is_own(name: str) -> bool:
+    """Return whether a module is loaded and is the user's: Python, not installed."""
+    module = sys.modules.get(name)
+    if name == "__main__" or not isinstance(module, ModuleType):
+        return False
+    file = vars(module).get("__file__")
+    if file is None:  # made in memory, unless it is built in or part of a library
+        return module.__spec__ is None and not _is_findable(name)
+    is_installed = file.startswith(NOT_OWN) or "-packages" + os.sep in file
+    return file.endswith(".py") and not is_installed
+
+
+def is_newer(name: str) -> bool:
+    """Return whether a module's file changed or vanished since Python started."""
+    module = sys.modules[name]
+    try:
+        status = os.stat(vars(module).get("__file__") or "")
+    except OSError:
+        return True
+    changed_s = max(status.st_mtime, status.st_ctime)
+    return module.__spec__ is None or changed_s >= _started_s()
+
+
+def is_stale(name: str) -> bool:
+    """Return whether a module has loaded functions that its file does not contain."""
+    if not is_newer(name):
+        return False
+    file, text, _ = _read(sys.modules[name])
+    try:
+        on_disk = set(nested(compile(text, file, "exec", dont_inherit=True)))
+    except SyntaxError:
+        return True
+    return any(
+        value.__code__.co_filename == file and value.__code__ not in on_disk
+        for _, _, value in _attributes(name)
+        if isinstance(value, FunctionType)
+    )
+
+
+def nested(code: CodeType) -> Iterator[CodeType]:
+    """Yield a code object and those of all functions and classes inside it."""
+    yield code
+    for one in code.co_consts:
+        if isinstance(one, CodeType):
+            yield from nested(one)
+
+
+@cache
+def _started_s() -> float:
+    """Return when this process started; 0 if unknown, which makes every file newer."""
+    if sys.platform == "linux":
+        with suppress(OSError):
+            fields = Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()
+            after_boot_s = int(fields[19]) / os.sysconf("SC_CLK_TCK")
+            return time.time() - time.clock_gettime(time.CLOCK_BOOTTIME) + after_boot_s
+    return 0.0
+
+
+def _is_findable(name: str) -> bool:
+    top = name.partition(".")[0]
+    return any(one.find_spec(top, None) for one in sys.meta_path)
+
+
+def _read(module: ModuleType) -> Source:
+    file, folders = vars(module).get("__file__") or "", vars(module).get("__path__")
+    try:
+        text = importlib.util.decode_source(Path(file).read_bytes()) + "\n"
+    except (OSError, SyntaxError, UnicodeError):
+        text = ""  # deleted or damaged since the import: `is_newer` reports that
+    return Source(file, text, None if folders is None else list(folders))
+
+
+@lru_cache(maxsize=256)
+def _imports(text: str, package: str) -> list[str]:
+    """Return every name in the import statements of a source that may be a module."""
+    names = []
+    with suppress(SyntaxError):  # in the middle of an edit: `is_newer` reports that
+        for node in ast.walk(ast.parse(text)):
+            if isinstance(node, ast.Import):
+                names += [one.name for one in node.names]
+            elif isinstance(node, ast.ImportFrom):
+                above = package.rsplit(".", node.level - 1)[0] if node.level else None
+                base = ".".join(filter(None, [above, node.module]))
+                names += [base, *(f"{base}.{one.name}" for one in node.names)]
+    return names
+
+
+# Assignments from a cell, such as ``mine.FANOUT = 5``, which no import repeats.
+
+Assignment = tuple[str, str, str, Any]
+"""Module, class (empty for a global), attribute and value."""
+
+
+def assignments(name: str) -> list[Assignment]:
+    """Return a module's functions from cells and, if it is the user's, constants."""
+    own = is_own(name)
+    return [
+        (name, owner, key, value)
+        for owner, key, value in _attributes(name)
+        if (own and not key.startswith("_") and _is_constant(value))
+        or (isinstance(value, FunctionType) and value.__module__ == "__main__")
+    ]
+
+
+def assign(found: list[Assignment]) -> None:
+    """Repeat assignments in this process."""
+    for name, owner, key, value in found:
+        module = importlib.import_module(name)
+        target = getattr(module, owner, None) if owner else module
+        if target is not None and repr(vars(target).get(key)) != repr(value):
+            setattr(target, key, value)
+
+
+def _attributes(name: str) -> Iterator[tuple[str, str, Any]]:
+    for key, value in list(vars(sys.modules[name]).items()):
+        yield "", key, value
+        if isinstance(value, type) and value.__module__ == name:
+            yield from ((key, *item) for item in list(vars(value).items()))
+
+
+def _is_constant(value: Any) -> bool:
+    if type(value) is tuple:
+        return all(map(_is_constant, value))
+    return value is None or type(value) in (bool, int, float, str, bytes)
+
+
+# The receiving side.
+
+
+class SourceImporter(MetaPathFinder, Loader):
+    """Imports modules from the sources that were received, in preference to files."""
+
+    def __init__(self) -> None:
+        self._sources: dict[str, Source] = {}
+
+    def add(self, sources: dict[str, Source]) -> None:
+        """Serve these modules from now on."""
+        self._sources = sources | self._sources
+        if sources and self not in sys.meta_path:
+            sys.meta_path.insert(0, self)
+
+    def find_spec(
+        self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        if name not in self._sources:
+            return None
+        file, _, folders = self._sources[name]
+        spec = ModuleSpec(name, self, origin=file)
+        spec.has_location = True
+        if folders is not None:  # another machine may have the package elsewhere
+            local = PathFinder.find_spec(name, path)
+            more = (local and local.submodule_search_locations) or []
+            spec.submodule_search_locations = list(dict.fromkeys([*folders, *more]))
+        return spec
+
+    def exec_module(self, module: ModuleType) -> None:
+        file, text, _ = self._sources[module.__name__]
+        show_lines({file: text.splitlines(keepends=True)})
+        exec(compile(text, file, "exec", dont_inherit=True), vars(module))
+
+
+IMPORTER = SourceImporter()
+
+
+def show_lines(lines: dict[str, list[str]]) -> None:
+    """Make tracebacks in this process show these source lines, given by file name."""
+    for name, text in lines.items():
+        # Without a modification time `linecache` never looks for the file.
+        linecache.cache[name] = (sum(map(len, text)), None, text, name)

@@ -1,0 +1,337 @@
+"""Pickle values together with the code that another process needs to load them.
+
+Builds on cloudpickle. `modules` decides what goes by value, `classes` rebuilds classes.
+"""
+
+from __future__ import annotations
+
+import dis
+import functools
+import importlib
+import io
+import linecache
+import os
+import pickle
+import sys
+import threading
+import typing
+import uuid
+import warnings
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from types import FunctionType, ModuleType
+from typing import Any
+
+import cloudpickle  # type: ignore[import-untyped]  # ships no types
+
+from p2pkit.cluster.processes import classes, modules
+from p2pkit.cluster.processes.modules import Modules, Source
+
+unpack = pickle.loads
+
+_PROCESS = uuid.uuid4().hex
+_CACHED = type(functools.cache(int))
+_NOT_COPIED = ("__builtins__", "__spec__", "__loader__")
+_registry_lock = threading.RLock()
+
+
+class Packer:
+    """Pickles values for one group of processes, such as the hosts of a cluster."""
+
+    def __init__(self) -> None:
+        self._modules = Modules()
+        self._shared: set[str] = set()  # modules that every receiver has
+        self._sent: set[type] = set()  # kept alive, because replies refer to them
+
+    def pack(self, value: Any, *, first: bool = False) -> bytes:
+        """Return a pickle of `value` for `unpack`.
+
+        `first`: every receiver loads this pickle before any other, so later ones omit
+        its modules. Raises `pickle.PicklingError`, or what the value's own code raises.
+        """
+        pickler = Pickler(self._modules, self._shared)
+        try:
+            data = pickler.pack(value)
+        except Exception as error:
+            # A module may hold a lock or a file, which an import creates again.
+            if first and self._modules.prefer_source():
+                return self.pack(value, first=True)
+            if culprit := pickler.culprit():
+                raise pickle.PicklingError(culprit) from error
+            raise
+        self._sent |= pickler.classes
+        if first:
+            self._shared |= pickler.imported
+            for name in sorted(filter(modules.is_stale, pickler.imported)):
+                reason = (
+                    f"{sys.modules[name].__file__} was edited after it was imported, "
+                    "so other processes run different code than this one; reload the "
+                    "module or restart the kernel"
+                )
+                warnings.warn(reason, stacklevel=2)
+        return data
+
+
+def pack(value: Any) -> bytes:
+    """Return a self-contained pickle of a value."""
+    return Packer().pack(value, first=True)
+
+
+def pack_back(value: Any) -> bytes:
+    """Pickle a value for the process that this one has received its code from."""
+    if not classes.received:
+        try:
+            return pickle.dumps(value, protocol=5)
+        except (pickle.PicklingError, AttributeError, TypeError):
+            pass  # a lambda or a local class, which must go by value
+    return Pickler(None, set()).pack(value)
+
+
+class Call:
+    """Unpickles as the result of a function call."""
+
+    def __init__(self, function: Callable[..., Any], *args: Any) -> None:
+        self._reduced = function, args
+
+    def __reduce__(self) -> classes.Reduced:
+        return self._reduced
+
+
+class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
+    """Pickles one value. Without `policy` it is a reply, which carries no modules."""
+
+    def __init__(self, policy: Modules | None, shared: set[str]) -> None:
+        self._file = io.BytesIO()
+        super().__init__(self._file)
+        self._policy, self._shared = policy, shared
+        self.classes: set[type] = set()  # pickled by value
+        self.imported: set[str] = set()  # the user's modules and protocols, by name
+        self._functions: list[FunctionType] = []  # pickled by value
+        self._names: set[str] = set()  # the globals and attributes that those use
+        self._packages: list[ModuleType] = []
+        self._blanks: dict[str, Call] = {}
+        self._sources: dict[str, Source] = {}
+        self._lines: dict[str, list[str]] = {}
+        self._pending: list[Any] = []  # to be loaded after the value
+
+    def pack(self, value: Any) -> bytes:
+        """Return the pickle of a value and all that it needs."""
+        self.dump(value)
+        while self._pending:
+            self.dump(self._pending.pop())
+        wanted = [name for one in self._packages for name in self._submodules(one)]
+        data = self._file.getvalue()
+        if not (self.imported or self._functions or self._blanks):
+            return data
+        return pickle.dumps(
+            Call(_load, _PROCESS, self._sources, self._lines, wanted, data)
+        )
+
+    def culprit(self) -> str:
+        """Name the global variable that cannot be pickled, if one is the cause."""
+        for function in reversed(self._functions):
+            for name in sorted(_names_in(function) & function.__globals__.keys()):
+                value = function.__globals__[name]
+                if isinstance(value, (type, FunctionType, ModuleType, _CACHED)):
+                    continue
+                try:
+                    Pickler(self._policy, self._shared).dump(value)
+                except Exception as error:  # noqa: BLE001  # pickling may raise anything
+                    return (
+                        f"{function.__qualname__} uses the global variable {name!r}, a "
+                        f"{type(value).__name__} that cannot be pickled ({error})"
+                    )
+        return ""
+
+    def reducer_override(self, value: Any) -> Any:
+        """Return how to rebuild `value`, or NotImplemented for the standard way."""
+        if isinstance(value, ModuleType):
+            return self._reduce_module(value)
+        if isinstance(value, functools.cached_property):
+            return (
+                functools.cached_property,
+                (value.func,),
+                {"attrname": value.attrname},
+            )
+        if not isinstance(value, (type, FunctionType, _CACHED, typing.NewType)):
+            return NotImplemented
+        if (
+            self._policy is None
+            and isinstance(value, type)
+            and value in classes.received
+        ):
+            return classes.reduce_received(value)
+        home = getattr(value, "__module__", None) or "__main__"
+        by_value = self._by_value(home)
+        if isinstance(value, (type, FunctionType)) and not _is_dispatcher(value):
+            return self._reduce_definition(value, home if by_value else "")
+        if by_value or not _is_global(value):
+            return _reduce_wrapper(value)
+        return NotImplemented
+
+    def _by_value(self, name: str) -> bool:
+        """Return whether a module goes by value; if not, send what its import needs."""
+        if self._policy is None:
+            return name == "__main__"
+        if self._policy.by_value(name):
+            return True
+        if name not in self._shared and name not in self.imported:
+            sources = self._policy.sources(name)
+            self._sources |= sources
+            names = {*sources, *_protocol_package(name)} - self._shared - self.imported
+            self.imported |= names
+            if found := [one for n in sorted(names) for one in modules.assignments(n)]:
+                self._pending.append(Call(modules.assign, found))
+        return False
+
+    def _reduce_definition(self, value: Any, forced: str) -> Any:
+        module = sys.modules.get(forced) if forced != "__main__" else None
+        if module is not None:
+            self._blank(module)
+        with _by_value(module):
+            reduced = super().reducer_override(value)
+        if reduced is NotImplemented or len(reduced) < 6:
+            return reduced  # by name, or a built-in type
+        if isinstance(value, type):
+            self.classes.add(value)
+            return classes.reduce_class(value, reduced)
+        self._note_function(value)
+        return reduced
+
+    def _note_function(self, function: FunctionType) -> None:
+        self._functions.append(function)
+        names = _names_in(function)
+        self._names |= names
+        file = function.__code__.co_filename
+        if file not in self._lines and not os.path.isfile(file):
+            self._lines[file] = linecache.getlines(file)  # those of a cell
+        for name in sorted(filter(modules.is_own, names)):
+            if any(
+                one.opname == "IMPORT_NAME" and one.argval == name
+                for code in modules.nested(function.__code__)
+                for one in dis.get_instructions(code)
+            ):
+                self._pending += (
+                    sys.modules[name],
+                    sys.modules.get(name.split(".")[0]),
+                )
+
+    def _reduce_module(self, module: ModuleType) -> Any:
+        name = module.__name__
+        if name == "__main__" or sys.modules.get(name) is not module:
+            return NotImplemented
+        if not self._by_value(name):
+            self._packages.append(module)
+            return NotImplemented
+        state = {k: v for k, v in vars(module).items() if k not in _NOT_COPIED}
+        return _register, (self._blank(module),), state
+
+    def _blank(self, module: ModuleType) -> Call:
+        """Return the receiver's copy of a module, whose functions share its globals."""
+        name = module.__name__
+        if name not in self._blanks:
+            file = vars(module).get("__file__")
+            self._blanks[name] = Call(_new_module, name, module.__package__, file)
+            self.globals_ref[id(vars(module))] = Call(vars, self._blanks[name])
+        return self._blanks[name]
+
+    def _submodules(self, package: ModuleType) -> Iterator[str]:
+        """Yield the submodules that functions may reach as ``package.name``."""
+        for name in sorted(self._names & vars(package).keys()):
+            inner = sys.modules.get(f"{package.__name__}.{name}")
+            if inner is not None and inner is vars(package)[name]:
+                yield f"{package.__name__}.{name}"
+                yield from self._submodules(inner)
+
+
+@contextmanager
+def _by_value(module: ModuleType | None) -> Iterator[None]:
+    """Make cloudpickle send a module's definitions by value inside the block."""
+    with _registry_lock:
+        before = cloudpickle.list_registry_pickle_by_value()
+        if module is None or module.__name__ in before:
+            yield
+            return
+        cloudpickle.register_pickle_by_value(module)
+        try:
+            yield
+        finally:
+            cloudpickle.unregister_pickle_by_value(module)
+
+
+def _names_in(function: FunctionType) -> set[str]:
+    return {name for one in modules.nested(function.__code__) for name in one.co_names}
+
+
+def _protocol_package(name: str) -> list[str]:
+    """Return the loaded modules of the built-in protocol that a module belongs to."""
+    if not name.startswith("p2pkit.protocols."):
+        return []
+    prefix = ".".join(name.split(".")[:3]) + "."
+    return [one for one in list(sys.modules) if f"{one}.".startswith(prefix)]
+
+
+def _is_global(value: Any) -> bool:
+    found: Any = sys.modules.get(value.__module__)
+    for part in getattr(value, "__qualname__", "").split("."):
+        found = getattr(found, part, None)
+    return found is value
+
+
+def _is_dispatcher(value: Any) -> bool:
+    is_function = isinstance(value, FunctionType)
+    return is_function and {"registry", "dispatch"} <= vars(value).keys()
+
+
+def _reduce_wrapper(value: Any) -> classes.Reduced:
+    """Reduce what the standard library can pickle only by name."""
+    if isinstance(value, typing.NewType):
+        return typing.NewType, (value.__name__, value.__supertype__)
+    if _is_dispatcher(value):
+        cases = dict(value.registry)
+        return functools.singledispatch, (value.__wrapped__,), cases, None, None, _cases
+    return _cached, (value.__wrapped__, value.cache_parameters())
+
+
+# The receiving side.
+
+
+def _load(
+    sender: str,
+    sources: dict[str, Source],
+    lines: dict[str, list[str]],
+    submodules: list[str],
+    data: bytes,
+) -> Any:
+    if sender == _PROCESS:
+        return pickle.loads(data)
+    modules.IMPORTER.add(sources)
+    modules.show_lines(lines)
+    file = io.BytesIO(data)
+    unpickler = pickle.Unpickler(file)
+    value = unpickler.load()
+    while file.tell() < len(data):
+        unpickler.load()
+    for name in submodules:
+        importlib.import_module(name)
+    return value
+
+
+def _new_module(name: str, package: str | None, file: str | None) -> ModuleType:
+    module = ModuleType(name)
+    module.__package__, module.__file__ = package, file
+    return module
+
+
+def _register(module: ModuleType) -> ModuleType:
+    sys.modules.setdefault(module.__name__, module)  # for imports inside functions
+    return module
+
+
+def _cached(function: Callable[..., Any], parameters: dict[str, Any]) -> Any:
+    return functools.lru_cache(**parameters)(function)
+
+
+def _cases(dispatcher: Any, cases: dict[type, Callable[..., Any]]) -> None:
+    for kind, function in cases.items():
+        dispatcher.register(kind, function)

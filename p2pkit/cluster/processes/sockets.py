@@ -1,0 +1,73 @@
+"""The control plane's ZeroMQ sockets, encrypted and authenticated with CURVE."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import zmq
+import zmq.utils.z85
+
+from p2pkit.cluster.processes.wire import Handover
+
+HEARTBEAT_MS = 2_000
+"""Time between two heartbeats on a control connection."""
+
+SILENCE_MS = 30_000
+"""How long a control connection may be silent. A host sees its controller's death at
+once on its life line; this is for a connection that hangs, and long enough that a
+controller stopped in a debugger keeps its cluster."""
+
+MAX_IN_FLIGHT = 100_000
+"""Calls that may wait for their reply; also the bound of each control socket."""
+
+
+def make_keys() -> tuple[str, str]:
+    """Return a new CURVE pair, public and secret, in Z85."""
+    public, secret = zmq.curve_keypair()
+    return public.decode(), secret.decode()
+
+
+def bind_router(context: zmq.Context[Any], server_secret: str) -> zmq.Socket[bytes]:
+    """Return the controller's socket, with its key and bounds, not yet bound."""
+    router: zmq.Socket[bytes] = context.socket(zmq.ROUTER)
+    router.linger = 0
+    router.curve_server = 1
+    router.curve_secretkey = server_secret.encode()
+    router.router_mandatory = 1
+    router.sndhwm = router.rcvhwm = MAX_IN_FLIGHT
+    return router
+
+
+def connect_dealer(
+    context: zmq.Context[Any], handover: Handover, identity: bytes
+) -> zmq.Socket[bytes]:
+    """Return a host's socket, connected to its controller."""
+    dealer: zmq.Socket[bytes] = context.socket(zmq.DEALER)
+    dealer.linger = 1_000
+    dealer.identity = identity
+    dealer.curve_serverkey = handover.server_key.encode()
+    dealer.curve_publickey = handover.public_key.encode()
+    dealer.curve_secretkey = handover.secret_key.encode()
+    dealer.heartbeat_ivl = HEARTBEAT_MS
+    dealer.heartbeat_timeout = dealer.heartbeat_ttl = SILENCE_MS
+    dealer.sndhwm = dealer.rcvhwm = MAX_IN_FLIGHT
+    dealer.connect(handover.endpoint)
+    return dealer
+
+
+class DoorKeeper:
+    """Authenticates connections: admits only peers with the cluster's key."""
+
+    def __init__(self, context: zmq.Context[Any], public_key: str) -> None:
+        self._allowed = zmq.utils.z85.decode(public_key.encode())
+        self.socket = context.socket(zmq.REP)
+        self.socket.linger = 0
+        # The address and the frames are those of RFC 27, "ZAP".
+        self.socket.bind("inproc://zeromq.zap.01")
+
+    def answer(self) -> None:
+        """Answer one request that has arrived."""
+        frames = self.socket.recv_multipart()
+        good = frames[5:] == [b"CURVE", self._allowed]
+        status = [b"200", b"OK"] if good else [b"400", b"this key is not ours"]
+        self.socket.send_multipart([b"1.0", frames[1], *status, b"", b""])
