@@ -1,22 +1,32 @@
-"""The public surface as text: a line a name, with what a caller may write.
+"""The public surface as text: one name a line, with the parameters it promises.
 
-``tests/data/public_surface.txt`` is the promise of docs/stability.md. To promise a name
-more write it on a line of its own, and ``python -m tests.docs.surface`` adds its
-parameters. What stands there stays: it is what programs were written against.
+``tests/data/public_surface.txt`` is the promise of docs/stability.md. Every name that a
+page, lecture or lab teaches must be in it; ``python -m tests.docs.surface`` appends the
+missing ones. Lines are never removed: programs were written against them.
 """
 
 from __future__ import annotations
 
+import ast
+import contextlib
+import functools
 import inspect
-import shlex
+import json
+import re
 import sys
+import textwrap
 from collections.abc import Iterator
 from importlib import import_module
 from inspect import Parameter, Signature
 from pathlib import Path
 from typing import Any
 
+ROOT = Path(__file__).parents[2]
 FILE = Path(__file__).parents[1] / "data" / "public_surface.txt"
+PACKAGES = [
+    f"p2pkit.{one}" for one in ("attacks", "faults", "harness", "observe", "protocols")
+]
+"""Where a bare name in backticks, such as `Trial`, is looked up."""
 COMMAND = "$ p2pkit"
 """What the line of a command begins with; options follow."""
 
@@ -84,17 +94,94 @@ def parsed(parameters: str) -> Signature:
     return inspect.signature(eval(f"lambda {parameters}: None"))
 
 
-def options_of(command: str) -> set[str]:
-    """Return the options and arguments of a command such as ``p2pkit labs verify``."""
+def commands(group: Any = None, name: str = COMMAND) -> Iterator[tuple[str, set[str]]]:
+    """Yield each command, such as ``$ p2pkit labs verify``, with its options."""
     import typer
 
     from p2pkit.cli.app import app
 
-    found: Any = typer.main.get_command(app)
-    for word in shlex.split(command)[2:]:
-        found = found.commands[word]
-    texts = [text for one in found.params for text in (*one.opts, *one.secondary_opts)]
-    return {text for text in texts if text != "--help"}
+    group = group or typer.main.get_command(app)
+    texts = {text for one in group.params for text in (*one.opts, *one.secondary_opts)}
+    yield name, texts - {"--help"}
+    for word, command in getattr(group, "commands", {}).items():
+        if not command.hidden:
+            yield from commands(command, f"{name} {word}")
+
+
+@functools.cache
+def options_of(command: str) -> set[str]:
+    """Return the options and arguments of a command."""
+    return dict(commands())[command]
+
+
+def pages() -> Iterator[tuple[str, list[str]]]:
+    """Yield the prose and the Python code of each page, lecture and released lab."""
+    texts = [
+        (one.read_text("utf-8"), [])
+        for one in (ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md")))
+    ]
+    for path in sorted([*ROOT.glob("notebooks/*.ipynb"), *ROOT.glob("labs/*.ipynb")]):
+        cells = {"markdown": [], "code": [], "raw": []}
+        for cell in json.loads(path.read_text("utf-8"))["cells"]:
+            if "check" not in cell["metadata"].get("tags", ()):  # students see none
+                cells[cell["cell_type"]].append("".join(cell["source"]))
+        texts.append(("\n".join(cells["markdown"]), cells["code"]))
+    for prose, code in texts:
+        fenced = re.findall(r"```python\n(.*?)```", prose, re.S)
+        yield prose, [*code, *map(textwrap.dedent, fenced)]
+
+
+def names_in(prose: str, code: list[str]) -> tuple[set[str], set[str]]:
+    """Return the dotted names of the kit that a page uses, and all its attributes."""
+    names = {*re.findall(r"(?m)(?:^::: |`)(p2pkit(?:\.\w+)+)(?:$|[`(])", prose)}
+    for word in re.findall(r"`(\w+)[`(.]", prose):
+        names |= {f"{one}.{word}" for one in PACKAGES if word in find(one).__all__}
+    nodes: list[ast.AST] = []
+    for block in code:
+        with contextlib.suppress(SyntaxError):  # a magic, or a fragment
+            nodes += ast.walk(ast.parse(block))
+    bound = {"p2pkit": "p2pkit"}
+    for node in nodes:
+        if isinstance(node, ast.ImportFrom) and node.module.startswith("p2pkit"):
+            bound |= {n.asname or n.name: f"{node.module}.{n.name}" for n in node.names}
+    attributes = [node for node in nodes if isinstance(node, ast.Attribute)]
+    for node in attributes:
+        if isinstance(node.value, ast.Name) and node.value.id in bound:
+            with contextlib.suppress(AttributeError, ImportError):  # a variable by now
+                if inspect.ismodule(find(bound[node.value.id])):
+                    find(name := f"{bound[node.value.id]}.{node.attr}")
+                    names.add(name)
+    quoted = re.findall(r"`\w*\.(\w+)[(`]", prose)
+    return {*names, *bound.values()}, {*quoted, *(one.attr for one in attributes)}
+
+
+def documented() -> set[str]:
+    """Return the names that pages teach, and the members of those that they call."""
+    names = {f"p2pkit.protocols.{one}" for one in find("p2pkit.protocols").__all__}
+    attributes = set()
+    for page in pages():
+        some, used = names_in(*page)
+        names |= some
+        attributes |= used
+    names -= {"p2pkit", "p2pkit.protocols"}  # the latter is an entry-point group too
+    for name in list(names):
+        if inspect.isclass(found := find(name)):
+            ours = [one for one in found.__mro__ if one.__module__.startswith("p2pkit")]
+            members = {member for one in ours[:1] for member in vars(one)}
+            names |= {f"{name}.{member}" for member in members & attributes}
+    return {name for name in names if "._" not in name}
+
+
+def missing() -> list[str]:
+    """Return the lines that the file lacks: taught names, commands and options."""
+    lines = list(promised())
+    known = {name for name, _ in lines}
+    lacking = sorted(documented() - known)
+    for command, options in commands():
+        said = {o for name, text in lines if name == command for o in text.split(", ")}
+        if command not in known or options - said:
+            lacking.append(command)
+    return [line_of(name) for name in lacking]
 
 
 def line_of(name: str) -> str:
@@ -106,13 +193,11 @@ def line_of(name: str) -> str:
 
 
 def main() -> None:
-    """Add the parameters of names that have none yet."""
-    lines = [
-        line if "(" in line or line.startswith("#") or not line else line_of(line)
-        for line in FILE.read_text(encoding="utf-8").splitlines()
-    ]
-    FILE.write_text("\n".join(lines) + "\n", encoding="utf-8")
-    sys.stdout.write(f"{FILE.name}: {len(lines)} lines\n")
+    """Append the lines that are missing."""
+    lines = missing()
+    with FILE.open("a", encoding="utf-8") as file:
+        file.writelines(f"{line}\n" for line in lines)
+    sys.stdout.write(f"{FILE.name}: {len(lines)} lines added\n")
 
 
 if __name__ == "__main__":

@@ -7,14 +7,14 @@ from inspect import Parameter, Signature
 
 import pytest
 
+from tests.docs import surface
 from tests.docs.surface import COMMAND, call_of, find, options_of, parsed, promised
 
-# A name that has a successor may say so, and works.
-pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
-
-NAMES = dict(promised())
-CALLS = {name: said for name, said in NAMES.items() if said is not None}
-COMMANDS = {name: CALLS.pop(name) for name in NAMES if name.startswith(COMMAND)}
+# A name may stand twice, with the parameters of two releases: both must hold.
+LINES = list(promised())
+NAMES = [name for name, _ in LINES if not name.startswith(COMMAND)]
+CALLS = [(name, said) for name, said in LINES if name in NAMES and said is not None]
+COMMANDS = [(name, said) for name, said in LINES if name.startswith(COMMAND)]
 
 
 def calls(promise: Signature) -> Iterator[tuple[list[str], dict[str, str]]]:
@@ -62,16 +62,16 @@ def is_there(name: str) -> bool:
 
 
 def test_every_promised_name_is_there() -> None:
-    assert len(NAMES) > 500
-    assert [name for name in NAMES if name not in COMMANDS and not is_there(name)] == []
+    assert len(NAMES) > 1400
+    assert [name for name in NAMES if not is_there(name)] == []
 
 
 def test_every_promised_call_still_works() -> None:
     found = {
-        name: broken(parsed(promise), today)
+        (name, promise): broken(parsed(promise), today)
         if (today := call_of(name))
         else ["no call"]
-        for name, promise in CALLS.items()
+        for name, promise in CALLS
     }
 
     assert {name: said for name, said in found.items() if said} == {}
@@ -79,12 +79,25 @@ def test_every_promised_call_still_works() -> None:
 
 def test_every_promised_option_is_there() -> None:
     lost = {
-        command: sorted({*promise.split(", ")} - {""} - options_of(command))
-        for command, promise in COMMANDS.items()
+        (command, promise): sorted({*promise.split(", ")} - {""} - options_of(command))
+        for command, promise in COMMANDS
     }
 
     assert len(lost) > 9
     assert {command: some for command, some in lost.items() if some} == {}
+
+
+def test_everything_that_the_pages_teach_is_promised() -> None:
+    assert surface.missing() == [], "run: python -m tests.docs.surface"
+
+
+def test_names_are_found_in_imports_attributes_and_prose() -> None:
+    code = ["from p2pkit import check as c", "%time x", "c.ring(cluster).holds"]
+
+    names, attributes = surface.names_in("`p2pkit.Cluster`, `cluster.kill(3)`", code)
+
+    assert names >= {"p2pkit.check", "p2pkit.check.ring", "p2pkit.Cluster"}
+    assert attributes >= {"holds", "kill"}
 
 
 @pytest.mark.parametrize(
