@@ -1,8 +1,23 @@
-"""`p2pkit lab` opens where lectures and labs can both be reached."""
+"""`p2pkit lab` opens the student's copy of the course, and loses no edit."""
+
+import json
 
 import pytest
+from nbformat import v4
 
-from p2pkit.cli.lab import TOUR, copy_lectures, root_of, tour_in
+from p2pkit.cli.lab import TOUR, root_of, tour_in
+
+FIRST = "lectures/1_introduction/01_start_here.ipynb"
+CHORD = "lectures/2_distributed_hash_tables/02_chord.ipynb"
+
+
+def write(path, text):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(v4.writes(v4.new_notebook(cells=[v4.new_markdown_cell(text)])))
+
+
+def text_of(path):
+    return "".join(json.loads(path.read_text())["cells"][0]["source"])
 
 
 @pytest.fixture
@@ -15,41 +30,54 @@ def here(tmp_path, monkeypatch):
 
 @pytest.fixture
 def checkout(tmp_path):
-    """A clone, elsewhere, as it is before anybody touches it."""
-    for name in ("notebooks", "labs"):
-        (tmp_path / "clone" / name).mkdir(parents=True)
-    (tmp_path / "clone" / "notebooks" / TOUR).touch()
-    return tmp_path / "clone"
+    clone = tmp_path / "clone"
+    write(clone / "notebooks" / TOUR, "[Chord](chord.ipynb)")
+    write(clone / "notebooks/chord.ipynb", "[lab](../labs/lab3.ipynb#part)")
+    write(clone / "labs/lab3.ipynb", "[lecture](../notebooks/chord.ipynb)")
+    write(clone / "labs/source/lab3/lab3.ipynb", "a solution")
+    return clone
 
 
-def test_in_a_clone_the_root_holds_lectures_and_labs_and_the_tour_comes_first(
-    checkout, monkeypatch
-):
-    monkeypatch.chdir(checkout)
-
+def test_a_clone_opens_at_numbered_copies_whose_links_work(here, checkout):
     assert root_of(None, checkout) == checkout
-    assert tour_in(checkout) == f"notebooks/{TOUR}"
+
+    assert tour_in(checkout) == FIRST
+    assert text_of(checkout / FIRST) == f"[Chord](..{CHORD.removeprefix('lectures')})"
+    assert text_of(checkout / CHORD) == "[lab](../../labs/lab3.ipynb#part)"
 
 
-def test_a_clones_lectures_are_run_as_copies_that_follow_it_until_they_are_changed(
-    checkout,
-):
-    stored, own = checkout / "notebooks", checkout / "lectures"
-    (stored / "chord.ipynb").write_text("old")
+def test_copies_follow_the_clone_until_they_are_edited(here, checkout, capsys):
+    root_of(None, checkout)
+    write(checkout / FIRST, "mine")
+    for lecture in (checkout / "notebooks").iterdir():
+        write(lecture, "new")
 
-    copy_lectures(stored, own)
-    (own / TOUR).write_text("mine")
-    for lecture in stored.iterdir():
-        lecture.write_text("new")
-    copy_lectures(stored, own)
+    root_of(None, checkout)
 
-    assert tour_in(checkout) == f"lectures/{TOUR}"
-    assert (own / TOUR).read_text() == "mine"
-    assert (own / "chord.ipynb").read_text() == "new"
+    assert text_of(checkout / FIRST) == "mine"
+    assert text_of(checkout / CHORD) == "new"
+    assert "kept your edited" in capsys.readouterr().err
 
 
-def test_elsewhere_the_clone_is_opened(here, checkout):
-    assert root_of(None, checkout) == checkout
+def test_copies_of_an_earlier_layout_go_unless_they_were_edited(here, checkout):
+    for name in ("chord.ipynb", TOUR):
+        (checkout / "lectures/.copied").mkdir(parents=True, exist_ok=True)
+        (checkout / "lectures/.copied" / name).write_text("as copied")
+        (checkout / "lectures" / name).write_text("as copied")
+    (checkout / "lectures/chord.ipynb").write_text("mine")
+
+    root_of(None, checkout)
+
+    assert [one.read_text() for one in checkout.glob("lectures/*.ipynb")] == ["mine"]
+
+
+def test_a_damaged_lecture_is_named(here, checkout, capsys):
+    (checkout / "notebooks/chord.ipynb").write_text("<<<<<<< HEAD")
+
+    with pytest.raises(SystemExit):
+        root_of(None, checkout)
+
+    assert "chord.ipynb is not a notebook" in capsys.readouterr().err
 
 
 def test_lectures_of_ones_own_without_labs_go_first(here, checkout):
@@ -70,11 +98,14 @@ def test_a_folder_that_is_named_is_the_root(here, checkout):
         root_of("nowhere", checkout)
 
 
-def test_what_was_installed_is_copied_once_and_then_ones_own(here, checkout, tmp_path):
+def test_an_installed_course_is_copied_once(here, checkout, tmp_path, monkeypatch):
     nowhere, copy = tmp_path / "nowhere", here / "p2pkit-course"
 
     assert root_of(None, nowhere, course=checkout) == copy
-    (copy / "notebooks" / TOUR).write_text("mine")
+    write(copy / FIRST, "mine")
+    monkeypatch.chdir(copy)
 
     assert root_of(None, nowhere, course=checkout) == copy
-    assert (copy / "notebooks" / TOUR).read_text() == "mine"
+    assert text_of(copy / FIRST) == "mine"
+    assert text_of(copy / "labs/lab3.ipynb") == f"[lecture](../{CHORD})"
+    assert not (copy / "labs/source").exists()

@@ -2,7 +2,7 @@
 
 import copy
 
-from p2pkit.cli.lab import STILL, WIDGET, keep_pictures
+from p2pkit.cli.jupyter_extension import STILL, WIDGET, keep_pictures
 
 
 def output(html, **more):

@@ -1,0 +1,108 @@
+"""A Jupyter server extension that keeps the last picture of each live view.
+
+A cell with a live view holds two outputs: the widget, and a still picture. JupyterLab
+prefers the widget even when its kernel is gone, and then shows nothing. So the still is
+updated whenever the notebook is saved, and the widget is dropped once its kernel ends.
+The package installs the configuration file that enables this extension.
+"""
+
+from __future__ import annotations
+
+import inspect
+import os
+import re
+import tempfile
+from collections.abc import Awaitable, Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+from p2pkit.view.session import FOLDER
+
+WIDGET, STILL = "application/vnd.jupyter.widget-view+json", "text/html"
+
+MARK = re.compile(
+    r'<div class="p2pkit-still" data-view="([\w-]+)" data-process="(\d+)">'
+)
+"""How our stills begin: the view, and the kernel's process. Others are left alone."""
+
+
+def _load_jupyter_server_extension(server: Any) -> None:
+    """Have a server's notebooks kept so; Jupyter calls it."""
+    # Kernels are children of this server, so they find the folder by its name.
+    folder = tempfile.TemporaryDirectory(prefix="p2pkit-stills-")
+    os.environ[FOLDER] = folder.name
+
+    def keep(*, model: Any, **_: Any) -> None:
+        if model.get("type") == "notebook" and model.get("content"):
+            keep_pictures(model["content"], Path(folder.name), _processes(server))
+
+    def show(model: Any) -> None:
+        keep(model=model)
+        if model.get("type") == "notebook" and model.get("content"):
+            name_kernel(model["content"]["metadata"])
+
+    files = server.contents_manager
+    files.register_pre_save_hook(keep)
+    files.get = _shown(files.get, show)  # there is no hook for what is opened
+
+
+def _shown(
+    get: Callable[..., Any], show: Callable[[Any], None]
+) -> Callable[..., Awaitable[Any]]:
+    async def shown(*args: Any, **options: Any) -> Any:
+        model = get(*args, **options)
+        if inspect.isawaitable(model):  # some keep files elsewhere, and wait for them
+            model = await model
+        show(model)
+        return model
+
+    return shown
+
+
+def name_kernel(metadata: dict[str, Any]) -> None:
+    """Say of a notebook's kernel what it will say itself once it runs.
+
+    JupyterLab writes that down, and a notebook that said less would count as changed
+    as soon as it is opened. `metadata`: it is changed.
+    """
+    from ipykernel.ipkernel import IPythonKernel
+    from jupyter_client.kernelspec import KernelSpecManager
+
+    name = metadata.get("kernelspec", {}).get("name")
+    spec = KernelSpecManager().get_all_specs().get(name, {}).get("spec", {})
+    if "ipykernel_launcher" in spec.get("argv", ()):
+        known = {one: spec[one] for one in ("display_name", "language")}
+        metadata["kernelspec"] = {"name": name, **known}
+        metadata["language_info"] = dict(IPythonKernel.language_info)
+
+
+def _processes(server: Any) -> set[str]:
+    kernels = server.kernel_manager
+    running = [kernels.get_kernel(one) for one in kernels.list_kernel_ids()]
+    return {str(getattr(one.provisioner, "pid", "")) for one in running}
+
+
+def keep_pictures(notebook: Any, folder: Path, running: set[str]) -> None:
+    """Bring the stills of live views up to date; leave views out whose kernel is gone.
+
+    `notebook`: it is changed. `folder`: where the latest stills are. `running`: numbers
+    of the processes that are kernels.
+    """
+    for data in _views(notebook):
+        found = MARK.match("".join(data[STILL]))
+        if found is None:
+            continue
+        view, process = found.groups()
+        latest = folder / f"{view}.html"
+        if latest.is_file():
+            data[STILL] = latest.read_text("utf-8")
+        if process not in running:
+            data.pop(WIDGET, None)
+
+
+def _views(notebook: Any) -> Iterator[dict[str, Any]]:
+    for cell in notebook["cells"]:
+        for output in cell.get("outputs", ()):
+            data = output.get("data", {})
+            if WIDGET in data and STILL in data:
+                yield data
