@@ -386,8 +386,19 @@ class Trace:
         self._records.append(record)
 
     def of(self, *types: type[Event]) -> list[Record]:
-        """Return the records whose event is one of these types."""
-        return [record for record in self if isinstance(record.event, types)]
+        """Return the records whose event is an instance of one of these classes.
+
+        A class also matches its earlier definitions, so the events are still found
+        after its cell has run again or its module was reloaded.
+        """
+        records = list(self)
+        found = {
+            kind
+            for kind in {type(record.event) for record in records}
+            if issubclass(kind, types)
+            or any(_redefines(one, base) for one in types for base in kind.__mro__)
+        }
+        return [record for record in records if type(record.event) in found]
 
     def since(self, count: int) -> list[Record]:
         """Return the kept records that came after the first `count` ever appended."""
@@ -439,6 +450,15 @@ class Trace:
     def __repr__(self) -> str:
         gone = f", {self.let_go:,} older let go" if self.let_go else ""
         return f"<Trace: {len(self):,} records{gone}>"
+
+
+def _redefines(new: object, old: type) -> bool:
+    """Return whether two classes are definitions of one global name."""
+    return (
+        isinstance(new, type)
+        and (new.__module__, new.__qualname__) == (old.__module__, old.__qualname__)
+        and "<locals>" not in old.__qualname__
+    )
 
 
 def row(record: Record) -> dict[str, Any]:
