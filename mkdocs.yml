@@ -43,6 +43,7 @@ nav:
       - Labs for students: students.md
       - Glossary: glossary.md
   - Using:
+      - Topologies and churn traces: inputs.md
       - Views: views.md
       - Packets: packets.md
       - Attacks: attacks.md

@@ -168,7 +168,7 @@ class Cluster:
         Rules that hold from the start.
     bootstrap : sequence of str or Address
         Peers outside, as ``HOST:PORT``, that the first node joins through.
-    topology : str, path, iterable of pairs, or networkx.Graph, optional
+    topology : str, path, iterable of pairs, DataFrame or networkx.Graph, optional
         Who is linked to whom: ``complete``, ``ring``, ``tree``; the file of an edge
         list or a graph, such as ``overlay.graphml``; or pairs as those of
         `core.topologies`. Nodes with names keep them: ``cluster["ann"]``. Each node
@@ -618,17 +618,18 @@ class Cluster:
 
         Parameters
         ----------
-        model : Churn or path
-            How long nodes stay and stay away; or a trace, in which each line is an
-            event, such as ``12.5 ann leave``, or a session, such as ``ann 0 12.5``.
+        model : Churn, path or pandas.DataFrame
+            How long nodes stay online and offline; or a trace of events, such as
+            ``12.5 ann leave``, or of sessions; see `observe.read_churn`.
         nodes : iterable of int or str, optional
             Which nodes; those that a trace names; else all but the first, so that there
             is always one to join through.
         """
         run = self.run
         some: Iterable[int | str] = range(1, len(run.seats))
-        if isinstance(model, (str, os.PathLike)):
-            model, some = load_trace(run, model)
+        is_trace = hasattr(model, "itertuples") or hasattr(model, "sessions")
+        if is_trace or isinstance(model, (str, os.PathLike)):
+            model, some = load_trace(run, model, is_matched=nodes is None)
         elif not hasattr(model, "changes"):
             reason = f"a model of churn is a file or a Churn(...), not {brief(model)}"
             raise ClusterError(reason)

@@ -6,7 +6,6 @@ once, or by a plan of `Step`s, the same in virtual time and to processes.
 
 from __future__ import annotations
 
-import os
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
@@ -16,13 +15,12 @@ from typing import Any, NamedTuple, Protocol, Self
 
 import msgspec
 
-from p2pkit.cluster.options import read_file, require_rules
+from p2pkit.cluster.options import require_rules
 from p2pkit.cluster.run import Run
 from p2pkit.core import Address, ClusterError, P2PError, Rng, Timer, brief
 from p2pkit.core.driver import seeded
-from p2pkit.core.tables import decoded
 from p2pkit.faults import Flapping, Link, OneWayCut, Partition, Rule
-from p2pkit.faults.churn import KILL, Change, Measured, read_trace
+from p2pkit.faults.churn import KILL, Change, Measured
 from p2pkit.faults.plan import Impairment
 
 
@@ -445,34 +443,42 @@ class Model(Protocol):
         ...
 
 
-def load_trace(run: Run, path: str | os.PathLike[str]) -> tuple[Measured, list[int]]:
-    """Return the churn in a file, and the places of the nodes that it is about.
+def load_trace(
+    run: Run, source: Any, *, is_matched: bool = True
+) -> tuple[Measured, list[int]]:
+    """Return a churn trace, and the indices of the nodes that replay it.
 
-    Nodes are those that the trace names, by name or by number. If it has other names,
-    ours stand for them in order, but for the first, so that there is always one to join
-    through. Raises `ClusterError` if it cannot be read, or has more nodes than there
-    are.
+    `source`: a path, a DataFrame, or a trace that is already read. Nodes are matched by
+    name or number. If the trace has other names, the nodes from the second on stand in
+    for them, so that there is always one to join through.
     """
-    text = decoded(read_file(path))
+    from p2pkit.observe.inputs import read_churn
+
     try:
-        if text is None:
-            message = "it is no text in UTF-8: save it as that"
-            raise ValueError(message)  # noqa: TRY301  # told as all that is wrong in it
-        trace = read_trace(text)
+        trace = source if isinstance(source, Measured) else read_churn(source)
     except ValueError as error:
-        reason = f"{os.fspath(path)} is no trace of churn: {error}"
-        raise ClusterError(reason) from error
+        raise ClusterError(str(error)) from error
+    if not is_matched:
+        return trace, []
+    names = trace.names
     known = {one.name.removeprefix("n").lstrip("0") or "0": one for one in run.seats}
     known |= run.by_name
-    if all(name in known for name in trace.names):
-        return trace, [known[name].index for name in trace.names]
-    if len(trace.names) >= len(run.seats):
+    unknown = [name for name in names if name not in known]
+    if not unknown:
+        return trace, [known[name].index for name in names]
+    if any(name in run.by_name for name in names):
         reason = (
-            f"{os.fspath(path)} has {len(trace.names)} nodes that go and come: give "
-            f"the cluster nodes={len(trace.names) + 1} or more, not {len(run.seats)}"
+            f"the trace names some of the cluster's nodes, but also {brief(unknown)}: "
+            "correct the names, or pass nodes= with one node for each name in the trace"
         )
         raise ClusterError(reason)
-    return trace, list(range(1, len(trace.names) + 1))
+    if len(names) >= len(run.seats):
+        reason = (
+            f"the trace has {len(names)} nodes: give the cluster "
+            f"nodes={len(names) + 1} or more, not {len(run.seats)}"
+        )
+        raise ClusterError(reason)
+    return trace, list(range(1, len(names) + 1))
 
 
 class Churning:

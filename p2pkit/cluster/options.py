@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gzip
 import itertools
 import json
 import operator
@@ -12,7 +11,6 @@ import secrets
 import shutil
 import sys
 import tempfile
-import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from importlib.metadata import PackageNotFoundError, version
@@ -43,7 +41,6 @@ from p2pkit.core import (
     topologies,
 )
 from p2pkit.core.events import canonical
-from p2pkit.core.tables import packer_of
 from p2pkit.faults import Link, Rule
 from p2pkit.observe import Snapshot, Trace
 from p2pkit.observe.history import Call
@@ -382,9 +379,6 @@ NAMED: dict[str, Callable[[int], topologies.Links]] = {
 NODES = 32
 """Nodes of a cluster if neither a number nor a graph says how many."""
 
-MOST_BYTES = 1 << 28
-"""Longest file that is read: some forty times the links of the largest cluster."""
-
 
 class Overlay(NamedTuple):
     """What a topology comes to: the name of each node, and its neighbors' places."""
@@ -417,7 +411,13 @@ def make_overlay(topology: Topology, nodes: int | None) -> Overlay:
         size = NODES if nodes is None else nodes
         return _overlay(range(size), NAMED[topology](size))
     graph: Any = topology
-    if isinstance(topology, (str, os.PathLike)):
+    is_document = isinstance(topology, Mapping) and any(
+        key in topology for key in ("topology", "elements", "edges", "links", "source")
+    )
+    is_table = hasattr(topology, "itertuples") or (
+        isinstance(topology, list) and any(isinstance(x, dict) for x in topology[:1])
+    )
+    if isinstance(topology, str | os.PathLike) or is_table or is_document:
         graph = _read_graph(topology)
     if not hasattr(graph, "number_of_nodes"):
         return _of_pairs(graph, nodes)
@@ -430,49 +430,26 @@ def make_overlay(topology: Topology, nodes: int | None) -> Overlay:
     return _overlay(list(graph), graph.edges())
 
 
-def _read_graph(path: str | os.PathLike[str]) -> Any:
-    if not os.path.exists(path):
+def _read_graph(source: Any) -> Any:
+    if isinstance(source, str | os.PathLike) and not os.path.exists(source):
         reason = (
-            f"there is no topology {brief(os.fspath(path))}, nor a file of that name: "
-            f"say {', '.join(NAMED)}, or give pairs, such as "
+            f"there is no topology {brief(os.fspath(source))}, nor a file of that "
+            f"name: say {', '.join(NAMED)}, or give pairs, such as "
             "core.topologies.regular(64, 4, seed=7)"
         )
         raise ClusterError(reason)
-    from p2pkit.observe.graph import read_graph  # loads networkx
+    from p2pkit.observe.inputs import read_topology  # loads networkx
 
     try:
-        return read_graph(read_file(path))
+        return read_topology(source)
     except ValueError as error:
-        reason = f"{os.fspath(path)} gives no topology: {error}"
-        raise ClusterError(reason) from error
-
-
-def read_file(path: str | os.PathLike[str]) -> bytes:
-    """Return what a small file holds, unpacked if gzip has packed it.
-
-    Raises `ClusterError` if it cannot be read.
-    """
-    try:
-        data = Path(path).read_bytes()
-        if data.startswith(b"\x1f\x8b"):
-            with gzip.open(path) as packed:
-                data = packed.read(MOST_BYTES + 1)
-    except (OSError, EOFError, zlib.error) as error:
-        reason = f"{os.fspath(path)} cannot be read: {error}"
-        raise ClusterError(reason) from error
-    if packer := packer_of(data):
-        reason = f"{os.fspath(path)} is packed by {packer}: unpack it, or use gzip"
-        raise ClusterError(reason)
-    if len(data) > MOST_BYTES:
-        reason = f"{os.fspath(path)} has more than {MOST_BYTES >> 20} MiB: cut it down"
-        raise ClusterError(reason)
-    return data
+        raise ClusterError(str(error)) from error
 
 
 def _of_pairs(topology: Any, nodes: int | None) -> Overlay:
     try:
         if isinstance(topology, Mapping):  # the neighbors of each
-            topology = [(a, b) for a, others in topology.items() for b in others]
+            topology = [(a, b) for a, xs in topology.items() for b in _pair(xs)]
         pairs = [(a, b) for a, b in map(_pair, topology)]
         labels = list(dict.fromkeys(itertools.chain.from_iterable(pairs)))
         if not all(isinstance(one, str) for one in labels):

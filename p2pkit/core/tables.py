@@ -1,17 +1,29 @@
-"""Tables in text that people save: whatever editor or program has written them.
+"""Text tables as people save them: decoding, separators, comments and quoting.
 
-A text is decoded by what it says of itself: a byte-order mark, or being UTF-8. Its
-lines are split where most of them have a separator, and notes beside the data are
-passed over.
+The readers of topologies and churn traces build on this. It splits text into cells and
+leaves their meaning, including which row is the header, to those readers.
 """
+
+# ruff: noqa: EM102, TRY003
 
 from __future__ import annotations
 
 import codecs
 import csv
 import re
-from collections.abc import Sequence
-from typing import NamedTuple
+import unicodedata
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, NamedTuple
+
+from p2pkit.core.errors import P2PError
+
+MAX_ROWS, MAX_CELLS = 500_000, 3_000_000
+"""Largest table that is read. Reading one of that size takes under 1 GB."""
+
+
+class FormatError(P2PError, ValueError):
+    """A file is damaged, ambiguous or too large; the message says what to do."""
+
 
 MARKS = (
     # Longer ones first: the mark of UTF-32 begins with that of UTF-16.
@@ -21,15 +33,15 @@ MARKS = (
     (codecs.BOM_UTF16_LE, "utf-16"),
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
-"""Byte-order marks, and what they are the marks of."""
+"""Byte-order marks and their encodings."""
 
 
 def decoded(data: bytes) -> str | None:
-    """Return the text in some bytes; None if they do not say which letters they are."""
+    """Decode UTF-8, UTF-16 or UTF-32; return None for any other encoding."""
     named = next((name for mark, name in MARKS if data.startswith(mark)), "")
     halves = (data[0:200:2], data[1:200:2])
     if not named and len(data) > 1 and len(data) % 2 == 0:
-        # Two bytes a letter, and no mark: of Latin letters one of both is always zero.
+        # UTF-16 without a mark: every other byte of Latin text is zero.
         zeros = [half.count(0) > len(half) / 2 for half in halves]
         named = {(True, False): "utf-16-be", (False, True): "utf-16-le"}.get(
             (zeros[0], zeros[1]), ""
@@ -44,13 +56,13 @@ PACKERS = {
     b"PK\3\4": "zip", b"BZh": "bzip2", b"7z\xbc\xaf": "7-Zip", b"\xfd7zX": "xz",
     b"(\xb5/\xfd": "zstd", b'\4"M\x18': "lz4",
 }  # fmt: skip
-"""How files begin that other programs have packed; what gzip packs is read as it is."""
+"""Magic numbers of the compressed formats that are not read; gzip is."""
 
 TAR_AT, TAR = 257, b"ustar"
 
 
 def packer_of(data: bytes) -> str:
-    """Return which program can unpack a file; empty if it need not be unpacked.
+    """Return the archive or compression format of a file; empty if it has none.
 
     Examples
     --------
@@ -68,93 +80,216 @@ def with_new_lines(text: str) -> str:
 
 
 class Row(NamedTuple):
-    """One line of a table: its number in the text, from 1, and its cells."""
+    """One record of a table: its line number, from 1, and its cells."""
 
     line: int
     cells: tuple[str, ...]
 
+    def cell(self, column: int) -> str:
+        """Return a cell; empty if the row ends before it."""
+        return self.cells[column] if column < len(self.cells) else ""
 
-NOTE = re.compile(r"^\s*(#|%|//).*|\s#.*|\{[^{}]*\}\s*$")
-"""Comments, and the attributes that networkx writes behind a link."""
-
-BRACKETS = re.compile(r"^\s*[(\[](.*)[)\]],?\s*$")
-"""Around a pair that a program has printed."""
-
-ARROW = re.compile(r"<?[-=]+>|(?<=\s)-+(?=\s)")
-"""What some write between two names, beside spaces."""
-
-BEHIND = re.compile(r"\s-?\d*,\d+(e-?\d+)?$", re.IGNORECASE)
-"""A last number with a decimal comma, which separates nothing."""
+    def __str__(self) -> str:
+        return f"line {self.line} ({' '.join(self.cells)[:60].strip()!r})"
 
 
-def rows_of(text: str) -> list[Row]:
-    r"""Return the lines that hold data, each split into its cells.
+class Table(NamedTuple):
+    """The rows of a table, and the comment above them, which may name the columns."""
 
-    Columns are between tabs, semicolons, commas or bars, whichever most lines have; if
-    there are none, between spaces.
+    rows: list[Row]
+    comment: tuple[str, ...] = ()
+    separator: str = ""
+
+
+COMMENT = re.compile(r"\s*(%|//|#(?![A-Z/0]+[!?]|N/A))")
+"""The start of a comment line; a spreadsheet's ``#DIV/0!`` is a value."""
+
+DECORATION = re.compile(r"(```|~~~)\w*|sep=.|[-=+|:,; \t]*|[][]")
+"""Whole lines without data: code fences, Excel's hint, rules, bare separators."""
+
+QUOTED = r"""(?<![^\s,;|(\[])(?:"(?:[^"]|"")*"|'[^']*'(?![^\s,;|)\]]))"""
+ARROW = re.compile(r"<?[-=]{1,3}>|-{1,3}|[\u2192\u2194]")
+DECIMAL_COMMA = re.compile(r"(?<=\s)-?\d+,\d+(e[-+]?\d+)?(?!\S)", re.IGNORECASE)
+WORD = re.compile(rf"{QUOTED}|\S+")
+
+
+def table_of(text: str) -> Table:
+    r"""Split text into rows of cells, leaving out comments and empty rows.
+
+    The separator is the tab, semicolon, comma or bar that most lines have outside of
+    quotes, or else whitespace.
 
     Examples
     --------
-    >>> rows_of('# friends\n"Ann Lee", Bob\n\nBob,Cid\n')
-    [Row(line=2, cells=('Ann Lee', 'Bob')), Row(line=4, cells=('Bob', 'Cid'))]
+    >>> table_of('# friends\n"Ann #1", Bob\n,\nBob,Cid\n').rows
+    [Row(line=2, cells=('Ann #1', 'Bob')), Row(line=4, cells=('Bob', 'Cid'))]
     """
-    lines = [
-        (number, BRACKETS.sub(r"\1", NOTE.sub("", line)).strip())
-        for number, line in enumerate(text.split("\n"), 1)
-    ]
-    lines = [(number, line) for number, line in lines if line]
-    separator = _separator([line for _, line in lines])
-    return [Row(number, _cells(line, separator)) for number, line in lines]
+    require_size(text.count("\n"), sum(map(text.count, ",;|")))
+    require_size(0, len(text.split(maxsplit=MAX_CELLS)))
+    text = unicodedata.normalize("NFC", with_new_lines(text).replace("\ufeff", ""))
+    lines = text.split("\n")
+    separator = _separator(lines)
+    rows: list[Row] = []
+    comments: list[Row] = []
+    for number, line in _records(lines):
+        if COMMENT.match(line):
+            line = line.lstrip().lstrip("#%/")
+            split = line.split(separator if separator and separator in line else None)
+            comments.append(Row(number, tuple(cell.strip() for cell in split)))
+        elif cells := _cells(number, line, separator):
+            rows.append(Row(number, cells))
+    if any("#" in cell[:1] for row in rows for cell in row.cells[1:2]):
+        _require_no_names(comments, rows)
+    if not separator and len(rows) > 1 and lines[rows[0].line - 1].startswith(" "):
+        first, widths = rows[0], {len(row.cells) - 1 for row in rows[1:]}
+        if widths == {len(first.cells)}:  # a printed DataFrame: its index has no title
+            rows[0] = Row(first.line, ("", *first.cells))
+    above = [one.cells for one in comments if rows and one.line < rows[0].line]
+    while rows and not any(row.cells[0] for row in rows):  # an empty first column
+        rows = [Row(row.line, row.cells[1:]) for row in rows]
+    return Table(rows, above[-1] if above else (), separator)
 
 
-def is_number(cell: str) -> bool:
-    """Whether a cell holds a number, whole or not."""
+def table_from(records: Iterable[Sequence[Any]]) -> Table:
+    """Return values that are already split, as from JSON or pandas, as a table."""
+    rows = []
+    for number, record in enumerate(records, 1):
+        cells = ["" if one is None else str(one).strip() for one in record]
+        if any(cells):
+            rows.append(Row(number, _trimmed(cells)))
+    return Table(rows)
+
+
+def require_size(rows: int, cells: int) -> None:
+    """Raise `FormatError` if a table is larger than the readers accept."""
+    if rows > MAX_ROWS or cells > MAX_CELLS:
+        raise FormatError(
+            f"the limit is {MAX_ROWS:,} rows and {MAX_CELLS:,} values, and this has "
+            "more: use a part of the data"
+        )
+
+
+def require_distinct(names: Iterable[str], option: str) -> None:
+    """Refuse names that differ only as typing slips do; `option` allows them."""
+    seen: dict[str, str] = {}
+    for name in names:
+        key = unicodedata.normalize("NFKC", name).casefold().rstrip(".")
+        if len(key) > 1 and seen.setdefault(key, name) != name:
+            raise FormatError(
+                f"{seen[key]!r} and {name!r} may be the same node: spell them alike, "
+                f"or pass {option} to keep both"
+            )
+
+
+def number_in(cell: str) -> float | None:
+    """Return the number in a cell, which may have a decimal comma; None if not."""
     try:
-        float(cell.replace(",", "."))
+        return None if "_" in cell else float(cell.replace(",", "."))
     except ValueError:
-        return False
-    return True
+        return None
 
 
-def heading(rows: Sequence[Row]) -> tuple[str, ...]:
-    """Return the headings of a table, in small letters; none if it has none.
+def words_of(title: str) -> list[str]:
+    """Return the lowercase words of a column title.
 
-    The first line is one if some column has a word there and numbers below.
+    Examples
+    --------
+    >>> words_of("FromNodeId"), words_of("time (ms)"), words_of("peer1")
+    (['from', 'node', 'id'], ['time', 'ms'], ['peer', '1'])
     """
-    if len(rows) < 2:
-        return ()
-    first, *rest = (row.cells for row in rows)
-    for column in range(len(first)):
-        below = [row[column] for row in rest if len(row) > column and row[column]]
-        if below and all(map(is_number, below)) and not any(map(is_number, first)):
-            return plain(first)
-    return ()
+    spaced = re.sub(r"(?<=[a-z])(?=[A-Z])", " ", title)
+    return re.findall(r"[^\W\d_]+|\d+", spaced.lower())
 
 
-def plain(cells: Sequence[str]) -> tuple[str, ...]:
-    """Return what is left of headings when only their letters and digits count."""
-    return tuple("".join(filter(str.isalnum, cell)).lower() for cell in cells)
+def column_of(wanted: str | int, titles: Sequence[str], width: int) -> int:
+    """Return the position of a column that the caller gave by title or position."""
+    folded = [title.casefold() for title in titles]
+    if isinstance(wanted, int) and 0 <= wanted < width:
+        return wanted
+    if isinstance(wanted, str) and folded.count(wanted.strip().casefold()) == 1:
+        return folded.index(wanted.strip().casefold())
+    named = f"one of {list(titles[:20])} or " if titles else ""
+    raise FormatError(
+        f"there is no single column {wanted!r}: give {named}a position from 0 to "
+        f"{width - 1}"
+    )
 
 
 def _separator(lines: Sequence[str]) -> str:
-    """Return what is between the columns; empty for spaces."""
-    for one in "\t;,|":
-        has = sum(one in (BEHIND.sub("", x) if one == "," else x) for x in lines)
-        if 2 * has > len(lines):
-            return one
-    return ""
+    """Return the character between columns; empty for whitespace."""
+    data = [
+        re.sub(rf"{QUOTED}|\s\{{.*|\s#\s.*", "x", line[:2000]).strip(" ")
+        for line in lines[:: len(lines) // 500 + 1]
+        if not COMMENT.match(line) and not DECORATION.fullmatch(line)
+    ]
+    counts = {one: sum(one in line.rstrip(one) for line in data) for one in "\t;|"}
+    # In "ann bob 0,5" the comma is a decimal comma; in "ann, 0,5" it is not.
+    counts[","] = sum("," in DECIMAL_COMMA.sub("", x).rstrip(",") for x in data)
+    best = max(counts, key=counts.__getitem__)
+    if 2 * counts[best] > len(data) or (data and counts[best] and best in data[-1]):
+        return best
+    return "," if data and all(line.endswith(",") for line in data[1:] or " ") else ""
 
 
-def _cells(line: str, separator: str) -> tuple[str, ...]:
-    if separator and separator not in line and all(map(str.isdecimal, line.split())):
+def _records(lines: Sequence[str]) -> Iterator[tuple[int, str]]:
+    """Yield numbered records; a quoted cell may continue on further lines."""
+    numbered = enumerate(lines, 1)
+    for number, line in numbered:
+        if DECORATION.fullmatch(line):
+            continue
+        parts = [line]
+        is_open = bool(line.count('"') % 2 and re.search(r'(^|[\s,;|])"', line))
+        while is_open and not COMMENT.match(line):
+            _, more = next(numbered, (0, None))
+            if more is None:
+                raise FormatError(f"line {number} opens a quote that is never closed")
+            parts.append(more)
+            is_open = more.count('"') % 2 == 0
+        yield number, "\n".join(parts)
+
+
+def _cells(number: int, line: str, separator: str) -> tuple[str, ...]:
+    line = line.strip(" " if separator == "\t" else None)
+    if "#" in line or "{" in line:
+        # Between separators "Room #1" is a name. Braces hold networkx's attributes.
+        note = r"\s#\s\D" if separator else r"\s#"
+        found = re.finditer(rf"{QUOTED}|(?P<note>{note}|[\s,;]\{{(['\"]|\}}))", line)
+        line = line[: next((one.start() for one in found if one["note"]), None)]
+    if line[:1] + line.rstrip(",")[-1:] in ("()", "[]") and "]:" not in line:
+        line = line.rstrip(",")[1:-1]  # a printed tuple
+    if separator == "\t" and "\t" not in line and line.replace(" ", "").isdecimal():
         separator = ""  # one line of numbers with spaces, among others with tabs
     if not separator:
-        line = " ".join(ARROW.sub(" ", line).split())
-    if '"' in line:
-        cells = next(csv.reader([line], delimiter=separator or " "))
+        words = WORD.findall(line.rstrip(";,"))
+        if len(words) == 1 and "->" in line:
+            words = re.split("<?->", line.rstrip(";,"))
+        cells = [word for word in words if not ARROW.fullmatch(word)]
+    elif '"' in line:
+        try:
+            cells = next(csv.reader([line], delimiter=separator, skipinitialspace=True))
+        except csv.Error as error:
+            raise FormatError(f"line {number} is not valid CSV: {error}") from None
     else:
-        cells = line.split(separator or None)
-    cells = [cell.strip().strip("'") for cell in cells]
+        cells = line.split(separator)
+    return _trimmed([_unquoted(cell.strip()) for cell in cells])
+
+
+def _unquoted(cell: str) -> str:
+    is_quoted = len(cell) > 1 and cell[0] == cell[-1] and cell[0] in "\"'"
+    return cell[1:-1].strip() if is_quoted else cell
+
+
+def _trimmed(cells: list[str]) -> tuple[str, ...]:
     while cells and not cells[-1]:
         cells.pop()
     return tuple(cells)
+
+
+def _require_no_names(comments: Sequence[Row], rows: Sequence[Row]) -> None:
+    """Refuse to skip a line as a comment in a table whose names begin with ``#``."""
+    for one in comments:
+        if one.line > rows[0].line and len(one.cells) == len(rows[-1].cells):
+            raise FormatError(
+                f"line {one.line} may be a comment or begin with a name such as "
+                f"'#{one.cells[0][:40]}': put the name in quotes, or delete the line"
+            )

@@ -1,8 +1,7 @@
 """Topologies: who is linked to whom at the start, as seeded lists of pairs.
 
 Nodes are numbers from 0; each link is given once, as ``(a, b)`` with ``a < b``, and
-lists are sorted, so the same arguments give the same list everywhere. Last come those
-that others have measured and saved, in which nodes have names.
+lists are sorted, so the same arguments give the same list everywhere.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import combinations
 from math import isqrt, log, log1p
 
-from p2pkit.core.tables import Row, heading, is_number, plain, rows_of
+from p2pkit.core.edge_tables import edges_in_text
 
 Links = list[tuple[int, int]]
 
@@ -324,110 +323,16 @@ def _size(n: int) -> int:
     return n
 
 
-# Edge lists: a link a line, as measurements and programs save them.
-
-FROM, TO = (
-    frozenset(words.split())
-    for words in (
-        "source src from fromnodeid fromnode start tail node1 nodea id1 user1 sender",
-        "target dst to tonodeid tonode end head node2 nodeb id2 user2 receiver",
-    )
-)
-"""Headings of the columns with the two ends of a link, as `tables.plain` gives them."""
-
-
 def read_links(text: str) -> tuple[list[str], list[tuple[str, str]]]:
-    r"""Return the names of an edge list, in order, and the pairs that are linked.
+    r"""Return the node names and the edges in an edge list, adjacency list or matrix.
 
-    Comments, headings and further columns, such as weights, are passed over; so is a
-    link of a node with itself. In a list of neighbors each node begins one line, and
-    all it is linked to follow.
-
-    Raises
-    ------
-    ValueError
-        If there is no link, or a line has one name alone; the sentence names the line.
+    `p2pkit.observe.read_topology` reads files and takes options. Raises `ValueError` if
+    the text is damaged or ambiguous.
 
     Examples
     --------
     >>> read_links("# measured in May\nsource,target,weight\nann,bob,3\nbob,cid,1")
     (['ann', 'bob', 'cid'], [('ann', 'bob'), ('bob', 'cid')])
     """
-    rows = _without_size(rows_of(text))
-    names = dict.fromkeys(row.cells[0] for row in rows)
-    is_even = len({len(row.cells) for row in rows}) < 2
-    begins_once = len(names) == len(rows) and not is_even
-    if begins_once and all(cell in names for row in rows for cell in row.cells):
-        pairs = [(row.cells[0], other) for row in rows for other in row.cells[1:]]
-    elif _is_matrix(rows):
-        names = dict.fromkeys(map(str, range(len(rows))))
-        pairs = [(str(a), str(b)) for a, row in enumerate(rows) for b in _ones(row)]
-    else:
-        below = {cell for row in rows[1:] for cell in row.cells}
-        has_title = not is_even and below.isdisjoint(rows[0].cells)
-        _require_columns(rows[has_title:])
-        pairs = list(_ends(rows))
-        names = dict.fromkeys(end for pair in pairs for end in pair)
-    if not pairs:
-        message = (
-            "there is no link: write one a line, as two names with a space between"
-        )
-        raise ValueError(message)
-    return list(names), [(a, b) for a, b in pairs if a != b]
-
-
-def _is_matrix(rows: Sequence[Row]) -> bool:
-    """Whether these are as many zeros and ones a line as there are lines."""
-    size = len(rows)
-    return size > 2 and all(
-        len(row.cells) == size and {"0", "1"}.issuperset(row.cells) for row in rows
-    )
-
-
-def _ones(row: Row) -> list[int]:
-    return [place for place, cell in enumerate(row.cells) if cell == "1"]
-
-
-def _require_columns(rows: Sequence[Row]) -> None:
-    """Raise `ValueError` if lines have now more words, now fewer, as sentences do."""
-    widths = {len(row.cells) for row in rows}
-    for line, cells in rows:
-        if len(widths) > 1 and not all(map(is_number, cells[2:])):
-            message = (
-                f"line {line} has {len(cells)} words, and others more or fewer: write "
-                "the two names of a link, and numbers behind them if you like"
-            )
-            raise ValueError(message)
-
-
-def _ends(rows: list[Row]) -> Iterator[tuple[str, str]]:
-    """Yield the two ends of each link; which columns they are, a heading may say."""
-    titles, a, b = heading(rows), 0, 1
-    words = plain(rows[0].cells) if rows else ()
-    if FROM.intersection(words) and TO.intersection(words):
-        a, b = (
-            next(place for place, word in enumerate(words) if word in ends)
-            for ends in (FROM, TO)
-        )
-        told = {rows[0].cells[a], rows[0].cells[b]}  # unless nodes are called so
-        titles = titles or words * all(told.isdisjoint(row.cells) for row in rows[1:])
-        a, b = (a, b) if titles else (0, 1)
-    for line, cells in rows[bool(titles) :]:
-        if len(cells) <= max(a, b) or not (cells[a] and cells[b]):
-            message = (
-                f"line {line} names one end of a link, {' '.join(cells)[:40]!r}: write "
-                "both, with a space, a tab or a comma between"
-            )
-            raise ValueError(message)
-        yield cells[a], cells[b]
-
-
-def _without_size(rows: list[Row]) -> list[Row]:
-    """Leave out a first line that tells how many nodes and links there are."""
-    first, *rest = rows or [Row(0, ())]
-    if len(first.cells) < 2 or not all(map(str.isdecimal, first.cells)):
-        return rows
-    ends = [cell for row in rest for cell in row.cells[:2]]
-    if int(first.cells[-1]) != len(rest) or not all(map(str.isdecimal, ends)):
-        return rows
-    return rest if max(map(int, ends), default=0) <= int(first.cells[0]) else rows
+    found = edges_in_text(text)
+    return found.names, found.pairs

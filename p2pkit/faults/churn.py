@@ -11,14 +11,15 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Iterable, Iterator, Sequence
-from datetime import UTC, datetime
 from math import gamma, inf
 from typing import Annotated, NamedTuple, Protocol
 
 from msgspec import Meta
 
 from p2pkit.core import LocalProtocolError, Rng, Settings
-from p2pkit.core.tables import Row, heading, plain, rows_of
+from p2pkit.core.tables import table_of
+from p2pkit.faults.traces import Session as Session
+from p2pkit.faults.traces import sessions_in
 
 Seconds = Annotated[float, Meta(gt=0.0)]
 KILL, RESTART = "kill", "restart"
@@ -129,21 +130,11 @@ class HeavyTail(_Time, frozen=True, tag=True):
         return rng.weibullvariate(scale_s, self.shape)
 
 
-# Traces: who came and went elsewhere, as somebody has measured it.
-
-
-class Session(NamedTuple):
-    """A time in which a node was there; the last may have no end."""
-
-    node: str
-    began_s: float
-    ended_s: float
-
-
 class Measured(Settings, frozen=True):
-    r"""Nodes that come and go as those of a trace did; `read_trace` makes it.
+    r"""Churn that replays a measured trace; made by `p2pkit.observe.read_churn`.
 
-    Who comes later in the trace leaves at its beginning, for all nodes are alive then.
+    All nodes are alive at time 0, so a node that joins later in the trace is killed
+    then. `form` says how the trace was read.
 
     Examples
     --------
@@ -154,10 +145,18 @@ class Measured(Settings, frozen=True):
     """
 
     sessions: tuple[Session, ...]
+    form: str = "sessions"
+
+    def __repr__(self) -> str:
+        times = (at_s for one in self.sessions for at_s in one[1:] if at_s < inf)
+        return (
+            f"<{self.form}: {len(self.names):,} nodes, {len(self.sessions):,} sessions "
+            f"in {max(times, default=0):,.6g} s>"
+        )
 
     @property
     def names(self) -> tuple[str, ...]:
-        """Who was measured, in order of appearance."""
+        """The nodes of the trace, in order of appearance."""
         return tuple(dict.fromkeys(one.node for one in self.sessions))
 
     def changes(
@@ -184,128 +183,10 @@ class Measured(Settings, frozen=True):
         yield from sorted(one for one in found if one.at_s < until_s)
 
 
-GOES, COMES = (
-    frozenset(words.split())
-    for words in (
-        "leave leaves left down kill killed crash crashed fail failed depart departure "
-        "disconnect disconnected offline off stop stopped end exit quit logout d",
-        "join joins joined up restart restarted recover recovered arrive arrival "
-        "connect connected online on start started begin enter login u",
-    )
-)
-"""What traces call it when a node goes, and comes."""
-
-WHO, WHEN = ("node", "peer", "host", "name", "user", "id"), ("time", "second", "stamp")
-BEGAN = ("start", "begin", "began", "join", "arriv", "from", "first", "login")
-ENDED = ("stop", "end", "leav", "left", "depart", "until", "last", "logout")
-"""What headings of columns have in them."""
-
-EPOCH_S = 1e8
-"""From here on times are dates, and count from the first in the trace."""
-
-
 def read_trace(text: str) -> Measured:
-    """Return the churn in a trace: events, or sessions.
+    """Return the churn in the text of a trace: events, or sessions.
 
-    An event is a time, a node, and a word such as ``join`` or ``leave``. A session is a
-    node, and when it came and went; a line may have several, and their number before
-    them. Headings may give another order.
-
-    Raises
-    ------
-    ValueError
-        If it is neither; the sentence names the line.
+    `p2pkit.observe.read_churn` reads files and takes options. Raises `ValueError` if
+    the text is damaged or ambiguous.
     """
-    rows = rows_of(text)
-    titles = heading(rows)
-    rows = rows[bool(titles) :]
-    words = [plain(row.cells) for row in rows]
-    width = min(map(len, words), default=0)
-    columns = [c for c in range(width) if all(x[c] in GOES | COMES for x in words)]
-    if columns:
-        found = _of_events(rows, titles, columns[-1])
-    else:
-        found = [one for row in rows for one in _of_row(row, titles)]
-    if not found:
-        message = "there is no node that comes or goes: write a time, a node and what "
-        message += "it does, such as 12.5 ann leave"
-        raise ValueError(message)
-    first_s = min(one.began_s or one.ended_s for one in found)
-    off_s = first_s if first_s >= EPOCH_S else 0.0
-    return Measured(
-        tuple(
-            Session(node, max(0.0, began_s - off_s), ended_s - off_s)
-            for node, began_s, ended_s in found
-        )
-    )
-
-
-def _of_events(rows: list[Row], titles: Sequence[str], verb: int) -> list[Session]:
-    """Return the sessions between comings and goings."""
-    others = [c for c in range(len(rows[0].cells)) if c != verb]
-    when = _titled(
-        titles, WHEN, next((c for c in others if _rises(rows, c)), others[0])
-    )
-    who = _titled(titles, WHO, next((c for c in others if c != when), when))
-    events = [(_seconds(row, when), row.cells) for row in rows]
-    since_s: dict[str, float | None] = {}  # None for who is away
-    found = []
-    for at_s, cells in sorted(events, key=lambda event: event[0]):
-        name, began_s = cells[who], since_s.get(cells[who], 0.0)
-        if plain(cells)[verb] in COMES:
-            since_s[name] = at_s if name not in since_s or began_s is None else began_s
-        elif began_s is not None:
-            found.append(Session(name, began_s, at_s))
-            since_s[name] = None
-    there = ((name, at_s) for name, at_s in since_s.items() if at_s is not None)
-    found += [Session(name, at_s, inf) for name, at_s in there]
-    place = {name: number for number, name in enumerate(since_s)}
-    return sorted(found, key=lambda one: place[one.node])
-
-
-def _rises(rows: Sequence[Row], column: int) -> bool:
-    try:
-        times = [_seconds(row, column) for row in rows]
-    except ValueError:
-        return False
-    return times == sorted(times)
-
-
-def _titled(titles: Sequence[str], words: Sequence[str], usual: int) -> int:
-    """Return the column whose heading has one of these words in it."""
-    places = (c for word in words for c, title in enumerate(titles) if word in title)
-    return next(places, usual)
-
-
-def _of_row(row: Row, titles: Sequence[str]) -> Iterator[Session]:
-    began, ended = _titled(titles, BEGAN, -1), _titled(titles, ENDED, -1)
-    if began >= 0 and ended >= 0:
-        who = _titled(titles, WHO, 0)
-        yield Session(row.cells[who], _seconds(row, began), _seconds(row, ended))
-        return
-    times = [_seconds(row, column) for column in range(1, len(row.cells))]
-    if len(times) % 2 and times[0] == len(times) // 2:
-        del times[0]
-    if not times or len(times) % 2:
-        message = (
-            f"line {row.line} is no session: write a node, when it came, and when it "
-            "went"
-        )
-        raise ValueError(message)
-    for began_s, ended_s in zip(times[::2], times[1::2], strict=True):
-        yield Session(row.cells[0], began_s, ended_s)
-
-
-def _seconds(row: Row, column: int) -> float:
-    """Return a time in seconds, be it a number or a date."""
-    cell = row.cells[column] if column < len(row.cells) else ""
-    try:
-        return float(cell.replace(",", "."))
-    except ValueError:
-        pass
-    try:
-        date = datetime.fromisoformat(cell)
-        return date.replace(tzinfo=date.tzinfo or UTC).timestamp()
-    except ValueError:
-        message = f"line {row.line} has no time where one is to be, but {cell[:40]!r}"
-        raise ValueError(message) from None
+    return Measured(*sessions_in(table_of(text)))

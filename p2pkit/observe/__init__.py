@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     import p2pkit.observe.check as check
     import p2pkit.observe.paths as paths
     from p2pkit.observe.graph import overlay_graph
+    from p2pkit.observe.inputs import read_churn, read_topology
     from p2pkit.observe.kept import Kept
 
 __all__ = [
@@ -27,6 +28,8 @@ __all__ = [
     "missing",
     "overlay_graph",
     "paths",
+    "read_churn",
+    "read_topology",
 ]
 
 
@@ -38,6 +41,7 @@ def __getattr__(name: str) -> Any:
     if name in ("check", "paths"):
         return import_module(f"p2pkit.observe.{name}")
     rooms = {"overlay_graph": "graph", "Kept": "kept"}
+    rooms |= {"read_churn": "inputs", "read_topology": "inputs"}
     if name in rooms:
         return getattr(import_module(f"p2pkit.observe.{rooms[name]}"), name)
     message = f"module 'p2pkit.observe' has no attribute {name!r}"

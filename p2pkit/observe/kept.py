@@ -34,6 +34,9 @@ FORMAT = 3
 """Version of run folders. 1 has no overlay, no calls and no version number; 2 has no
 sequence numbers in its calls, and abbreviates long values."""
 
+MAX_FILE_BYTES, MAX_ABOUT_BYTES = 256 << 20, 16 << 20
+"""Maximum size of a stored trace or final state, and of ``run.json``."""
+
 PARTS: tuple[type[msgspec.Struct], ...] = (
     Call, Contact, Counters, Edge, NodeSnapshot, Record, Snapshot, Step, Tally,
 )  # fmt: skip
@@ -62,6 +65,8 @@ class Kept:
     ----------
     folder : path
         What a cluster was given as `run_folder`.
+    max_bytes : int
+        Maximum size of each file in it, 256 MiB by default.
 
     Attributes
     ----------
@@ -78,19 +83,34 @@ class Kept:
         If the folder holds no run.
     """
 
-    def __init__(self, folder: str | Path) -> None:
+    def __init__(self, folder: str | Path, *, max_bytes: int = MAX_FILE_BYTES) -> None:
         path = Path(folder)
         try:
-            self.about: dict[str, Any] = json.loads((path / "run.json").read_text())
-            if self.about.get("format", 1) > FORMAT:
-                reason = f"{path} was kept by a newer p2pkit: upgrade to open it"
-                raise ClusterError(reason)
-            told = _records((path / "trace.msgpack").read_bytes())
-            is_old = self.about.get("format", 1) == 1
-            end = [None, []] if is_old else _decode((path / "end.msgpack").read_bytes())
+            self._load(path, max_bytes)
+        except (RecursionError, MemoryError) as error:
+            cause = (
+                "too large" if isinstance(error, MemoryError) else "nested too deeply"
+            )
+            reason = f"cannot open the run in {path}: its data is {cause}"
+            raise ClusterError(reason) from None
         except (OSError, ValueError, msgspec.DecodeError) as error:
             reason = f"{path} holds no run that has ended: {error}"
             raise ClusterError(reason) from error
+        except (LookupError, TypeError, AttributeError) as error:
+            reason = f"cannot open the run in {path}: its files are damaged ({error!r})"
+            raise ClusterError(reason) from error
+
+    def _load(self, path: Path, max_bytes: int) -> None:
+        about = _read(path / "run.json", min(max_bytes, MAX_ABOUT_BYTES))
+        self.about: dict[str, Any] = json.loads(about)
+        version = self.about.get("format", 1)
+        if version > FORMAT:
+            reason = f"{path} was kept by a newer p2pkit: upgrade to open it"
+            raise ClusterError(reason)
+        end: list[Any] = [None, []]
+        if version > 1:
+            end = _decode(_read(path / "end.msgpack", max_bytes))
+        told = _records(_read(path / "trace.msgpack", max_bytes))
         kinds = _kinds(self.about["protocol"])
         self.trace = Trace(limit=max(1, len(told)))
         for one in told:
@@ -173,18 +193,35 @@ _START = canonical(Record(0.0, "", Joined(0)))[:9]
 """How each record begins, to the time that it holds."""
 
 
+def _read(path: Path, max_bytes: int) -> bytes:
+    if (size := path.stat().st_size) > max_bytes:
+        hint = "; pass a larger max_bytes= to open it" * (path.suffix != ".json")
+        reason = f"{path} has {size:,} bytes, and the limit is {max_bytes:,}{hint}"
+        raise ClusterError(reason)
+    return path.read_bytes()
+
+
 def _records(data: bytes) -> list[Any]:
-    """Return the values of a trace, which stand one after the other."""
-    count = data.count(_START)  # or more, where a payload has these bytes too
-    while True:
+    """Return the values of a trace, which stand one after the other.
+
+    They are decoded as one array. Its length is at most the number of record openings,
+    which a payload may contain too, and is found by bisection.
+    """
+    low = 0
+    count = high = data.count(_START)
+    while low <= high:
+        array = b"\xdd" + count.to_bytes(4, "big") + data
         try:
-            found: list[Any] = _decode(b"\xdd" + count.to_bytes(4, "big") + data)
-        except msgspec.DecodeError:
-            if not count:
-                raise
-            count -= 1
+            msgspec.msgpack.decode(array, type=msgspec.Raw)  # checks, builds nothing
+        except msgspec.DecodeError as error:
+            is_short = "trailing" in str(error)
+            low, high = (count + 1, high) if is_short else (low, count - 1)
+            count = (low + high) // 2
         else:
+            found: list[Any] = _decode(array)
             return found
+    message = "trace.msgpack is truncated or damaged"
+    raise ValueError(message)
 
 
 def _decode(data: bytes) -> Any:

@@ -67,6 +67,12 @@ def test_nodes_go_and_come_as_those_of_a_trace_did(tmp_path: Path) -> None:
     ):
         small.churn(path)
 
+    with (
+        Cluster(Pinger, topology=links[:1], carrier="virtual") as other,
+        pytest.raises(ClusterError, match=r"but also \['cid'\]"),
+    ):
+        other.churn(path)
+
 
 def run(seed: int) -> tuple[str, int]:
     churn = Churn(session=Memoryless(mean_s=20.0), downtime=Memoryless(mean_s=5.0))

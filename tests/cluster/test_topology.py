@@ -162,11 +162,23 @@ def test_a_file_is_a_topology(tmp_path: Path) -> None:
         assert [len(node.edges) for node in cluster.snapshot().nodes] == [1, 2, 1]
 
     path.write_text("ann bob\nann cid\nbob")
-    with pytest.raises(ClusterError, match=f"{path.name} gives no topology: line 3"):
+    with pytest.raises(ClusterError, match=f"{path.name} as a topology: line 3"):
         Cluster(Linker, topology=str(path))
     path.write_bytes(gzip.compress(bytes(257) + b"ustar"))
-    with pytest.raises(ClusterError, match="is packed by tar: unpack it"):
+    with pytest.raises(ClusterError, match="is a tar archive: extract it"):
         Cluster(Linker, topology=path)
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        {"topology": {"ann": ["bob"], "bob": ["cid"]}},
+        [{"source": "ann", "target": "bob"}, {"source": "bob", "target": "cid"}],
+    ],
+)
+def test_decoded_json_is_a_topology(given: object) -> None:
+    with Cluster(Linker, topology=given, carrier="virtual") as cluster:
+        assert [node.name for node in cluster] == ["ann", "bob", "cid"]
 
 
 def test_a_protocol_that_keeps_to_its_links_names_a_topology_of_its_own() -> None:

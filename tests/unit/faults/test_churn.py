@@ -55,28 +55,6 @@ def test_a_mean_of_nothing_is_refused(kind):
         kind(mean_s=0)
 
 
-SESSIONS = [("ann", 0.0, 5.0), ("bob", 2.0, 9.0), ("ann", 7.0, 12.0)]
-
-
-@pytest.mark.parametrize(
-    "text",
-    [
-        "ann 0 5\nbob 2 9\nann 7 12",
-        "ann 2 0 5 7 12\nbob 1 2 9",
-        "peer;join;leave\nann;0,0;5,0\nbob;2,0;9,0\nann;7,0;12,0",
-        "start_time,stop_time,node_name\n0,5,ann\n2,9,bob\n7,12,ann",
-        "0 ann join\n2 bob join\n5 ann leave\n7 ann join\n9 bob leave\n12 ann leave",
-        "event,time,node\nUp,0,ann\nUp,2,bob\nDown,5,ann\nUp,7,ann\nDown,9,bob\n"
-        "Down,12,ann",
-        "2024-05-01T12:00:00Z ann up\n2024-05-01T12:00:02Z bob up\n"
-        "2024-05-01T12:00:05Z ann down\n2024-05-01T12:00:07Z ann up\n"
-        "2024-05-01T12:00:09Z bob down\n2024-05-01T12:00:12Z ann down",
-    ],
-)
-def test_a_trace_is_read_as_events_or_as_sessions(text):
-    assert sorted(read_trace(text).sessions) == sorted(SESSIONS)
-
-
 def test_a_trace_is_done_to_nodes_that_are_all_there_at_first():
     trace = read_trace("ann 0 5\nbob 2 9\nann 7 12")
 
@@ -88,16 +66,3 @@ def test_a_trace_is_done_to_nodes_that_are_all_there_at_first():
         LocalProtocolError, match="has 2 nodes: give as many, and not 1"
     ):
         list(trace.changes(random.Random(7), [4], 10.0))
-
-
-@pytest.mark.parametrize(
-    ("text", "sentence"),
-    [
-        ("ann 0 5\nbob 2", "line 2 is no session"),
-        ("ann 0 5\n\nbob x 9", "line 3 has no time where one is to be, but 'x'"),
-        ("# nobody", "there is no node that comes or goes"),
-    ],
-)
-def test_what_is_wrong_in_a_trace_is_told_with_its_line(text, sentence):
-    with pytest.raises(ValueError, match=sentence):
-        read_trace(text)

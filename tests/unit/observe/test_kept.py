@@ -7,10 +7,11 @@ from pathlib import Path
 import pytest
 
 from p2pkit import Cluster, check
-from p2pkit.core import ClusterError, Finished, Joined
+from p2pkit.core import ClusterError, Finished, Joined, Record
+from p2pkit.core.events import canonical
 from p2pkit.observe import Kept
 from p2pkit.observe.history import Register, linearizable
-from p2pkit.observe.kept import Unread
+from p2pkit.observe.kept import _START, Unread, _records
 from p2pkit.protocols import Kademlia
 from p2pkit.view import still
 from tests.sim.quorum import Quorum
@@ -65,3 +66,30 @@ def test_a_format_of_the_future_is_refused(tmp_path: Path) -> None:
 
     with pytest.raises(ClusterError, match="kept by a newer p2pkit"):
         Kept(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("name", "change", "cause"),
+    [
+        ("trace.msgpack", lambda data: data[:-5], "truncated or damaged"),
+        ("trace.msgpack", lambda data: data * 40_000, "limit is 1,000,000"),
+        ("end.msgpack", lambda data: b"\x91" * 100_000 + b"\xc0", "nested too deeply"),
+        ("run.json", lambda data: b"[" * 100_000, "nested too deeply"),
+        ("run.json", lambda data: b"[]", "damaged"),
+    ],
+)
+def test_a_damaged_or_oversize_run_is_refused(tmp_path, name, change, cause):
+    with Cluster(Kademlia, 2, carrier="virtual", seed=1, run_folder=tmp_path):
+        pass
+    (tmp_path / name).write_bytes(change((tmp_path / name).read_bytes()))
+
+    with pytest.raises(ClusterError, match=cause):
+        Kept(tmp_path, max_bytes=1_000_000)
+
+
+def test_a_payload_that_looks_like_records_is_kept_whole():
+    records = [Record(float(n), "n0", Unread("x", (_START * n,))) for n in range(9)]
+
+    found = _records(b"".join(map(canonical, records)))
+
+    assert [one[3][2] for one in found] == [[_START * n] for n in range(9)]

@@ -1,0 +1,139 @@
+"""A churn trace gives the sessions that were measured, or an error with the cause."""
+
+import json
+from math import inf
+
+import pandas as pd
+import pytest
+
+from p2pkit.core import P2PError
+from p2pkit.observe import read_churn
+
+SESSIONS = [("ann", 0, 5), ("ann", 7, 12), ("bob", 2, 9)]
+EVENTS = sorted((at, name, up) for name, *ends in SESSIONS
+                for at, up in zip(ends, (1, 0), strict=True))  # fmt: skip
+
+
+def events(header, row):
+    return "\n".join([header, *(row(*event) for event in EVENTS)])
+
+
+def word(up):
+    return "join" if up else "leave"
+
+
+@pytest.fixture
+def read(tmp_path):
+    def read(text, **options):
+        (tmp_path / "trace").write_text(text, encoding="utf-8")
+        return read_churn(tmp_path / "trace", **options)
+
+    return read
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "ann 0 5\nbob 2 9\nann 7 12",
+        "ann 2 0 5 7 12\nbob 1 2 9",
+        "peer;join;leave\nann;0,0;5,0\n;;\nbob;2,0;9,0\nann;7,0;12,0",
+        "Churn in May\n\nstart_time,stop_time,node_name\n0,5,ann\n2,9,bob\n7,12,ann",
+        ",node,start,duration\n0,ann,0,5\n1,bob,2,7\n2,ann,7,5",
+        "# node start duration\nann 0 5\nbob 2 7\nann 7 5",
+        "node,start (ms),duration (s)\nann,0,5\nbob,2000,7\nann,7000,5",
+        "ann 0s 5000ms\nbob 2s 9s\nann 7s 0.2min",
+        events("", lambda t, n, up: f"{t} {n} {word(up)}"),
+        events("event,time,node", lambda t, n, up: f"{'Up' if up else 'Down'},{t},{n}"),
+        events("time_ms,node,event", lambda t, n, up: f"{t * 1000},{n},{word(up)}"),
+        events("", lambda t, n, up: f"{1772618400000 + t * 1000} {n} {word(up)}"),
+        events("t,peer,online", lambda t, n, up: f"{t},{n},{up}"),
+        events("t,peer,offline", lambda t, n, up: f"{t},{n},{not up}"),
+        events("", lambda t, n, up: f"2024-05-01T12:00:{t:02}Z {n} {word(up)}"),
+        events("", lambda t, n, up: f"2024-05-01 12:00:{t:02} {n} {word(up)}"),
+        events(
+            "time node event", lambda t, n, u: f"2024-05-01 12:00:{t:02} {n} {word(u)}"
+        ),
+        events(
+            "date,time,peer,event",
+            lambda t, n, u: f"2024-05-01,12:00:{t:02},{n},{word(u)}",
+        ),
+        events(
+            "id,timestamp,peer,event",
+            lambda t, n, u: f"{t},2024-05-01T12:00:{t:02},{n},{word(u)}",
+        ),
+        json.dumps([{"time": t, "node": n, "event": word(up)} for t, n, up in EVENTS]),
+    ],
+)
+def test_the_same_sessions_are_read_from_every_form(read, text):
+    assert sorted(read(text).sessions) == SESSIONS
+
+
+def test_numbered_nodes_are_told_from_times_by_their_events(read):
+    trace = read("1 0 join\n1 50 leave\n2 10 join\n2 70 leave")
+
+    assert trace.sessions == (("1", 0, 50), ("2", 10, 70))
+
+
+def test_a_session_without_an_end_lasts(read):
+    assert read("node,start,end\nann,3,").sessions == (("ann", 3, inf),)
+
+
+def test_a_data_frame_with_dates_and_what_is_reported():
+    frame = pd.DataFrame(SESSIONS, columns=["peer", "start", "end"])
+    for column in ("start", "end"):
+        frame[column] = pd.to_datetime(frame[column] + 1.7e9, unit="s")
+
+    trace = read_churn(frame)
+
+    assert sorted(trace.sessions) == SESSIONS
+    assert repr(trace) == (
+        "<sessions in columns node='peer', start='start', end='end', times as dates: "
+        "2 nodes, 3 sessions in 12 s>"
+    )
+
+
+@pytest.mark.parametrize(
+    ("text", "options"),
+    [
+        (
+            "ann 0 5\nbob 2 7\nann 7 5",
+            {"columns": {"node": 0, "start": 1, "duration": 2}},
+        ),
+        (
+            "a,b,c\n0,5,ann\n2,9,bob\n7,12,ann",
+            {"columns": {"node": "c", "start": "a", "end": "b"}},
+        ),
+        (events("time,node,event", lambda t, n, up: f"{t},{n},{up}"), {"online": 1}),
+        ("ann 0 5e9\nbob 2e9 9e9\nann 7e9 12e9", {"unit": "ns"}),
+    ],
+)
+def test_an_ambiguous_trace_needs_an_option(read, text, options):
+    with pytest.raises(ValueError, match=f"{next(iter(options))}="):
+        read(text)
+
+    assert sorted(read(text, **options).sessions) == SESSIONS
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("ann 0 5\nbob 2", "line 2 .* is not a node with a start and an end"),
+        ("ann 0 5\n\nbob x 9", "'x' in line 3 .* is not a time"),
+        ("ann 0 50\nann 10 60", "overlap"),
+        ("# nothing", "there is no event or session"),
+        ("1 a join\n2 a leave\n3 a pause", "whether 'pause' in line 3"),
+        ("time,node,event\n01/02/2024,a,join", "'01/02/2024' in line 2 .* not a time"),
+        ("node;start;end\na;1,000;2,000", "thousands separator"),
+        ("node;start;end\na;10;2.000", "thousands separator"),
+        ("node,start,end\na,46085.416678,46085.416770", "spreadsheet's date"),
+        ("time,node,event\n#DIV/0!,a,join\n2,a,leave", "'#DIV/0!' in line 2"),
+        ("1 ann leave\n2 Ann join", "'ann' and 'Ann' may be the same node"),
+        ("node,outage_start,outage_end\na,1,2", "describes outages"),
+        ("node,start_ms,duration\na,1000,2", "the duration has no unit"),
+        ("node,start,end\na,5,2024-05-01", "mixes numbers .* and dates"),
+        ("node,start,end\na,1,2\nTotal,1,2", "summary row"),
+    ],
+)
+def test_errors_name_the_file_and_the_cause(read, text, cause):
+    with pytest.raises(P2PError, match=f"trace as a churn trace: .*{cause}"):
+        read(text)

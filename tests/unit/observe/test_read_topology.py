@@ -1,0 +1,233 @@
+"""A topology file gives the graph that was saved, or an error that names the cause."""
+
+import gzip
+import json
+import random
+
+import networkx as nx
+import numpy as np
+import pandas as pd
+import pytest
+
+from p2pkit.core import P2PError
+from p2pkit.core.tables import MAX_ROWS
+from p2pkit.core.topologies import read_links
+from p2pkit.observe import read_topology
+from p2pkit.observe.inputs import MAX_FILE_BYTES
+
+CLEAN = [("ann", "bob"), ("bob", "cid")]
+RECORDS = [{"source": a, "target": b} for a, b in CLEAN]
+NODES = [{"id": name} for name in ("ann", "bob", "cid")]
+
+
+@pytest.fixture
+def read(tmp_path):
+    def read(content, **options):
+        path = tmp_path / "graph"
+        path.write_bytes(content if isinstance(content, bytes) else content.encode())
+        return read_topology(path, **options)
+
+    return read
+
+
+def edges(graph):
+    return {frozenset(map(str, edge)) for edge in nx.Graph(graph).edges}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "ann bob\nbob cid",
+        "ann\tbob\r\nbob\tcid\r\n",
+        "ann, bob\nbob, cid\n\n",
+        "ann;bob;0,5\nbob;cid;1,5\n",
+        "ann bob 0,5\nbob cid 1,5\n",
+        "# who knows whom\n% in May\nann bob # old friends\n// new:\nbob cid\n",
+        "ann,bob # old friends\nbob,cid",
+        "source,target\nann,bob\n,,\nbob,cid\nsource,target",
+        "Id;Source;Target;Weight\n0;ann;bob;1\n1;bob;cid;3",
+        ",src_ip,dst_ip\n0,ann,bob\n1,bob,cid",
+        ",who,whom\n0,ann,bob\n1,bob,cid",
+        "who,whom,ms\nann,bob,3\nbob,cid,4",
+        "peer_a,peer_b\nann,bob\nbob,cid",
+        "sep=;\nOur lab;;\nExported: today\n\nkind;to;from\nx;bob;ann\ny;cid;bob",
+        "# time src dst\n17 ann bob\n18 bob cid",
+        "```\n| from | to |\n|---|---|\n| ann | bob |\n| bob | cid |\n```",
+        "ann bob {}\nbob cid {'weight': 3, 'since': 2001}\n",
+        "('ann', 'bob')\n('bob', 'cid')",
+        "ann -> bob\nbob -> cid",
+        '"ann" "bob"\n"bob" "cid"',
+        "ann ann\nann bob\nbob cid\nbob cid\n",
+        "ann bob\nbob ann cid\ncid",
+        "ann: bob\nbob: ann, cid",
+        "ann: [bob]\nbob: [ann, cid]\ncid: []",
+        'node,neighbors\nann,bob\nbob,"ann,cid"',
+        ",ann,bob,cid\nann,0,0.5,0\nbob,0.5,0,2\ncid,0,2,0",
+        "ann,bob,cid\n0,1,0\n1,0,1\n0,1,0",
+        "*Vertices 3\n1 ann\n2 bob\n3 cid\n*Arcs\n1 2\n*Edges\n2 3",
+        "ann bob\nbob cid".encode("utf-16"),
+        "ann bob\nbob cid".encode("utf-16-le"),
+        gzip.compress("ann bob\nbob cid".encode("utf-8-sig"), mtime=0),
+        *map(
+            json.dumps,
+            [
+                CLEAN,
+                RECORDS,
+                {"edges": CLEAN},
+                {"nodes": NODES, "edges": [{"from": a, "to": b} for a, b in CLEAN]},
+                {"nodes": [{"name": one["id"]} for one in NODES],
+                 "links": [{"source": 0, "target": 1}, {"source": 1, "target": 2}]},
+                {"elements": [{"data": one} for one in NODES + RECORDS]},
+                {"src": "c1", "body": {"topology": {"ann": ["bob"], "bob": ["cid"]}}},
+                [{"id": "ann", "peers": ["bob"]}, {"id": "bob", "peers": ["cid"]}],
+            ],
+        ),
+        "\n".join(map(json.dumps, RECORDS)),
+    ],
+)  # fmt: skip
+def test_the_same_graph_is_read_from_every_form(read, text):
+    graph = read(text)
+
+    assert list(graph) == ["ann", "bob", "cid"]
+    assert edges(graph) == edges(CLEAN)
+
+
+@pytest.mark.parametrize("name", ["Room #1", "New York", "a,b", "{x}", "O'Neil", "#x"])
+def test_names_survive_as_csv_writers_quote_them(read, name):
+    frame = pd.DataFrame([("hub", name), ("hub", "b")], columns=["source", "target"])
+
+    assert list(read(frame.to_csv(index=False))) == ["hub", name, "b"]
+
+
+def writers(graph):
+    table, matrix = nx.to_pandas_edgelist(graph), nx.to_pandas_adjacency(graph)
+    odd = table.set_axis(["left one", "right one", "ms"], axis=1)
+    lists = nx.to_dict_of_lists(graph)
+    yield from (table.to_csv(), table.to_csv(sep="\t", index=False), table.to_string())
+    yield from (table.to_json(), table.to_json(orient="split"), odd.to_csv())
+    yield from (matrix.to_csv(), matrix.to_string(), matrix.to_csv(index=False))
+    yield "\n".join(nx.generate_edgelist(graph))
+    yield "\n".join(nx.generate_adjlist(graph))
+    yield "\n".join(nx.generate_graphml(graph))
+    yield "\n".join(nx.generate_gml(graph))
+    yield "\n".join(" ".join(map(str, (a, *others))) for a, others in lists.items())
+    yield table.to_csv(header=False)
+    yield table.to_csv(header=False, index=False)
+    yield table[["weight", "source", "target"]].to_csv(header=False, index=False)
+    for write in (nx.node_link_data, nx.adjacency_data, nx.cytoscape_data):
+        yield json.dumps(write(graph))
+    yield json.dumps(nx.to_dict_of_dicts(graph))
+
+
+@pytest.mark.parametrize("name", [int, "10.0.0.{}".format])
+@pytest.mark.parametrize("seed", range(8))
+def test_what_libraries_write_is_read_right_or_refused(read, name, seed):
+    rng = random.Random(seed)
+    shapes = [nx.path_graph(5), nx.star_graph(4), nx.complete_graph(4)]
+    shapes += [nx.cycle_graph(4), nx.petersen_graph(), nx.balanced_tree(2, 2)]
+    graph = shapes[seed] if seed < 6 else nx.barabasi_albert_graph(20, 2, seed)
+    graph = nx.relabel_nodes(graph, name)
+    for edge in graph.edges.values():
+        edge["weight"] = (
+            rng.randrange(100, 999) / 7 if seed % 2 else rng.randrange(20, 99)
+        )
+    refused = 0
+    for text in writers(graph):
+        try:
+            assert edges(read(text)) == edges(graph), text
+        except P2PError as error:
+            assert "read_topology" in str(error)  # noqa: PT017  # it names the option
+            refused += 1
+    assert refused <= 5
+
+
+@pytest.mark.parametrize(
+    ("text", "options", "expected"),
+    [
+        ("who,whom\na,b\nb,c", {"header": True}, "ab bc"),
+        ("a b\nc d\nd e", {"header": False}, "ab cd de"),
+        ("0 1 2\n1 3 4\n2 5 6", {"format": "adjacency"}, "01 02 13 14 25 26"),
+        ("0 1 2\n1 3 4\n2 5 6", {"format": "edges"}, "01 13 25"),
+        ("0,a,b\n1,b,c\n2,c,d", {"columns": (1, 2)}, "ab bc cd"),
+        ("n,x,y\n7,a,b\n8,b,c", {"columns": ("x", "y")}, "ab bc"),
+        ("0 2 0\n0 0 3\n0 0 0", {"format": "matrix"}, "01 12"),
+        ("3 2\n0 1\n1 2", {"header": True}, "01 12"),
+        ('{"h": ["a", "b"]}', {"format": "adjacency"}, "ha hb"),
+        ('[{"x": "a", "y": "b"}]', {"columns": ("x", "y")}, "ab"),
+        ("[[1,3],[0,2],[1,3],[0,2]]", {"format": "adjacency"}, "01 12 23 03"),
+    ],
+)
+def test_an_ambiguous_file_needs_an_option(read, text, options, expected):
+    with pytest.raises(ValueError, match=f"{next(iter(options))}="):
+        read(text)
+
+    assert edges(read(text, **options)) == set(map(frozenset, expected.split()))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "4 3\n1 2 9\n2 3 9\n3 4 9",
+        "u v w\n1 2 9\n2 3 9\n3 4 9",
+        "%%MatrixMarket matrix coordinate pattern symmetric\n4 4 3\n2 1\n3 2\n4 3",
+        "1.000000e+00 2.000000e+00\n2.000000e+00 3.000000e+00\n3.0 4.0",
+    ],
+)
+def test_numbered_nodes(read, text):
+    assert edges(read(text)) == edges(nx.path_graph([1, 2, 3, 4]))
+
+
+@pytest.mark.parametrize(
+    ("content", "cause"),
+    [
+        ("a b\n\nb c\nc\nd e", r"line 4 \('c'\) lacks one end"),
+        ("source,target\na,b\nb,NaN", "'NaN' in line 3 .* missing value"),
+        ("source,target\n1,2\n2,3\n3,4\nTotal,9", "line 5 .* does not look like"),
+        ('a,b\nb,"a,c"\nc,b', "looks like a list of nodes"),
+        ('source,target\na,"b\nb,c', "line 2 opens a quote"),
+        ("source,target\na,#b\n#b,c", "line 3 may be a comment"),
+        ("id,label\n1,ann\n2,bob", "cannot tell how the columns"),
+        ("# nothing\n", "there is no edge"),
+        ("graph G {\n  ann -- bob;\n}", "DOT is not read"),
+        ("<graphml><graph></graphml>", "mismatched tag"),
+        ('{"nodes": [{"id": "a"}], "edges": [["a", "b"]]}', "do not list them"),
+        ('{"name": "lab", "size": 3}', "not a list of neighbors"),
+        ('[{"source": "a", "target": ', "not valid JSON"),
+        (b"\xe9 a\nb c", "save it as UTF-8"),
+        (gzip.compress(bytes(257) + b"ustar", mtime=0), "tar archive"),
+        pytest.param(
+            "[" * 100_000 + "]" * 100_000, "nested too deeply", id="deep JSON"
+        ),
+        pytest.param("graph [" + "a [" * 9000, "nested too deeply", id="deep GML"),
+        pytest.param("a b\n" * (MAX_ROWS + 1), "the limit is 500,000 rows", id="rows"),
+    ],
+)
+def test_errors_name_the_file_and_the_cause(read, content, cause):
+    with pytest.raises(P2PError, match=f"cannot read .*graph as a topology: .*{cause}"):
+        read(content)
+
+
+def test_a_huge_file_is_refused_without_being_read(tmp_path):
+    with (tmp_path / "huge").open("wb") as file:
+        file.truncate(1000 * MAX_FILE_BYTES)
+
+    with pytest.raises(P2PError, match="exceeds the limit of 32 MiB"):
+        read_topology(tmp_path / "huge")
+
+
+def test_data_frames_and_arrays():
+    graph = nx.Graph(CLEAN)
+
+    for frame in (nx.to_pandas_edgelist(graph), nx.to_pandas_adjacency(graph)):
+        assert edges(read_topology(frame)) == edges(CLEAN)
+    assert edges(read_topology(pd.DataFrame(CLEAN))) == edges(CLEAN)
+    assert edges(read_topology(np.array([[0, 1, 0], [1, 0, 1], [0, 1, 0]]))) == edges(
+        nx.path_graph(3)
+    )
+
+
+def test_the_graph_reports_what_was_read(read):
+    assert repr(read("src,dst\na,b\nc,d")) == (
+        "<edge list in columns 'src' and 'dst': 4 nodes, 2 edges, 2 components>"
+    )
+    assert read_links("b a\na c") == (["b", "a", "c"], [("b", "a"), ("a", "c")])
