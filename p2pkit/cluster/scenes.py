@@ -23,13 +23,13 @@ def start_scene(
     number. `director` gives access to the workload.
     """
     kind = PROTOCOLS[proper_name(protocol)] if isinstance(protocol, str) else protocol
+    kind = describe(kind).scene.protocol or kind
     plan = describe(kind).scene
     count = plan.nodes if nodes is None else nodes
     options = plan.options(count) if callable(plan.options) else plan.options
-    hosts = None if carrier == "virtual" else min(processes, count)
-    cluster = Cluster(
-        kind, count, hosts, seed=seed, carrier=carrier, progress="none", **options
-    )
+    given = {"carrier": carrier, "seed": seed, "progress": "none", **options}
+    hosts = None if given["carrier"] == "virtual" else min(processes, count)
+    cluster = Cluster(kind, count, hosts, **given)
     try:
         cluster.wait_ready()
         if count >= plan.min_nodes:

@@ -6,14 +6,37 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any
 
-from p2pkit.core import LocalProtocolError, P2PError, RequestTimeout, brief
-from p2pkit.core.description import Call, Fault, Script, Stage
+from msgspec.structs import replace
+
+from p2pkit.core import Address, LocalProtocolError, P2PError, RequestTimeout, brief
+from p2pkit.core.description import Call, Fault, Latencies, Script, Stage
+from p2pkit.faults.link import Chance, Link, Packet, Verdict
 
 if TYPE_CHECKING:
     from p2pkit.cluster.run import Run
 
 CALL_TIMEOUT_S = 120.0
 """Maximum seconds of the run that a script waits for one call."""
+
+
+class _Distances(Link, frozen=True, kw_only=True):
+    """A link that adds the latency between a packet's two nodes to its own."""
+
+    places: dict[Address, int]
+    between: Callable[[int, int], float]
+
+    @property
+    def fixed_delay_s(self) -> None:
+        return None
+
+    def judge(self, packet: Packet, rng: Chance) -> Verdict:
+        verdict = super().judge(packet, rng)
+        if packet.source not in self.places or packet.to not in self.places:
+            return verdict
+        more_s = self.between(self.places[packet.source], self.places[packet.to])
+        return replace(
+            verdict, deliveries=tuple(one + more_s for one in verdict.deliveries)
+        )
 
 
 class Running:
@@ -111,6 +134,10 @@ class Running:
                     run.kill(run.seat_at(node))
                 case Fault(node, "restart"):
                     run.rejoin(run.seat_at(node), self._stage.rng)
+                case Latencies(between):
+                    places = {one.address: one.index for one in run.seats}
+                    run.link = _Distances(places=places, between=between)
+                    run.obey_plan()
                 case _:
                     reason = (
                         "a script yields a call such as node.get(key), a list of calls "

@@ -55,6 +55,12 @@ class Fault(NamedTuple):
     kind: str
 
 
+class Latencies(NamedTuple):
+    """A request to set the latency of every link; a script yields it."""
+
+    between: Callable[[int, int], float]  # one-way seconds, by two node indexes
+
+
 class Seat(Interface):
     """What a cluster knows of a node without asking it."""
 
@@ -190,6 +196,8 @@ class Scene:
     options: Mapping[str, Any] | Callable[[int], Mapping[str, Any]] = field(
         default_factory=dict
     )
+    # Another class whose scene is shown instead, for a server that needs clients
+    protocol: type[Any] | None = None
 
 
 class Peer(NamedTuple):

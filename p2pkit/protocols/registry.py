@@ -188,10 +188,7 @@ def described_in(module: str) -> Mapping[type, Description]:
     folder = _folder_of(module)
     if folder is None:
         return {}
-    try:
-        found = import_module(f"{PACKAGE}.{folder}.description")
-    except ModuleNotFoundError:
-        return {}
+    found = import_module(f"{PACKAGE}.{folder}.description")
     descriptions: Mapping[type, Description] = found.DESCRIPTIONS
     return descriptions
 

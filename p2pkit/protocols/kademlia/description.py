@@ -1,8 +1,8 @@
-"""Kademlia's actions, scene and tables."""
+"""Kademlia: actions, scene and tables, see `core.description`."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from p2pkit.core import Id, short
 from p2pkit.core.description import (
@@ -11,12 +11,16 @@ from p2pkit.core.description import (
     Peer,
     Scene,
     Script,
-    Stage,
     Table,
-    expect,
 )
+from p2pkit.core.libraries import bdecode
 from p2pkit.protocols.kademlia.messages import Item, encode_value
 from p2pkit.protocols.kademlia.node import Kademlia
+from p2pkit.protocols.recovery import Rewrite
+from p2pkit.protocols.scripts import (
+    put,
+    put_then_get,
+)
 
 
 def _key(value: str) -> Id:
@@ -30,26 +34,11 @@ def lookup(node: Actor, word: str = "hello") -> Script:
     return f"{node} looked up {short(_key(word))}; the closest nodes are {names}."
 
 
-def put(node: Actor, value: str = "hello") -> Script:
-    """Store a value at the k nodes closest to its hash."""
-    key = yield node.put(value.encode())
-    return f"{node} stored {value!r} under key {short(key)}."
-
-
 def get(node: Actor, value: str = "hello") -> Script:
     """Fetch the value stored under the hash of this text."""
     found = yield node.get(_key(value))
     what = "no value" if found is None else repr(value)
     return f"{node} found {what} under key {short(_key(value))}."
-
-
-def _put_then_get(stage: Stage) -> Script:
-    writer, reader, value = stage.pick(), stage.pick(), stage.word()
-    key = yield writer.put(value.encode())
-    yield 0.5
-    found = yield reader.get(key)
-    expect(found == value.encode(), f"{reader} did not find {value!r}")
-    return f"{writer} stored {value!r} and {reader} found it."
 
 
 def _tables(node: Kademlia) -> Iterator[Table]:
@@ -67,6 +56,15 @@ def _tables(node: Kademlia) -> Iterator[Table]:
     yield Table("Stored values", ("key", "value"), items)
 
 
+def _recover(disks: Sequence[bytes]) -> Iterator[Rewrite]:
+    items: list[Item] = []
+    for saved in map(bdecode, disks):
+        items += (Item(*fields) for _, fields in saved[b"held"])
+        items += (Item(*fields) for fields in saved[b"published"])
+    newest = {one.target: one for one in sorted(items, key=lambda one: one.seq)}
+    return (Rewrite("put_item", (one,)) for one in newest.values())
+
+
 DESCRIPTIONS = {
     Kademlia: Description(
         title="Kademlia",
@@ -78,8 +76,11 @@ DESCRIPTIONS = {
             "Put a value, kill the nodes closest to it one by one, and get it again.",
         ),
         actions=(lookup, put, get),
-        scene=Scene(_put_then_get),
+        scene=Scene(put_then_get),
         tables=_tables,
         colors=("Get", "Put", "FindNode", "Reply"),
+        wire="p2pkit.observe.capture.wires.krpc:WIRE",
+        layers="p2pkit.observe.capture.layers.krpc:KRPC",
+        recovery=_recover,
     )
 }

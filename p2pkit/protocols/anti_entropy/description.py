@@ -1,0 +1,72 @@
+"""Anti-entropy: actions, scene and tables, see `core.description`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from p2pkit.core.description import (
+    WORDS,
+    Actor,
+    Description,
+    Scene,
+    Script,
+    Table,
+)
+from p2pkit.protocols.anti_entropy.node import AntiEntropy
+from p2pkit.protocols.scripts import (
+    agree,
+)
+
+
+def put(node: Actor, key: str = "color", value: str = "blue") -> Script:
+    """Write a value at this node and wait until every replica has it."""
+    yield node.put(key.encode(), value.encode())
+    yield from _converge(node, key)
+    return f"{node} set {key} to {value!r}, and all replicas agree."
+
+
+def get(node: Actor, key: str = "color") -> Script:
+    """Read a key from this node's replica."""
+    values = [one.decode(errors="replace") for one in (yield node.get(key.encode()))]
+    return f"{node} has {' and '.join(map(repr, values)) or 'no value'} for {key}."
+
+
+def delete(node: Actor, key: str = "color") -> Script:
+    """Delete a key; a tombstone spreads in its place."""
+    yield node.delete(key.encode())
+    yield from _converge(node, key)
+    return f"{node} deleted {key}, and all replicas agree."
+
+
+def _converge(node: Actor, key: str) -> Script:
+    yield from agree(node.stage, key, lambda one: one.get(key.encode()))
+
+
+def _tables(node: AntiEntropy) -> Iterator[Table]:
+    rows = (
+        (key, ["(deleted)" if one.value is None else one.value for one in versions])
+        for key, versions in sorted(node.store.standing.items())
+    )
+    yield Table("Replica", ("key", "value"), rows)
+
+
+DESCRIPTIONS = {
+    AntiEntropy: Description(
+        title="Anti-entropy",
+        summary="Each round, every node compares its replica with a random peer's and "
+        "they exchange what differs, so a write reaches all in O(log n) rounds.",
+        hints=(
+            "Put a value and count the rounds until all replicas agree.",
+            "Partition the network, write the same key on both sides, then heal it.",
+        ),
+        actions=(put, get, delete),
+        scene=Scene(
+            lambda stage: put(stage.pick(), WORDS[stage.number % 8], stage.word()),
+            period_s=2.0,
+            nodes=16,
+            options={"round_s": 0.5, "stagger": 1.0},
+        ),
+        tables=_tables,
+        colors=("Versions", "Want", "Digest", "Summary"),
+    )
+}

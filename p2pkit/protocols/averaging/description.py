@@ -1,0 +1,55 @@
+"""Gossip averaging: actions, scene and tables, see `core.description`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from p2pkit.core.description import (
+    Actor,
+    Description,
+    Scene,
+    Script,
+    Table,
+)
+from p2pkit.protocols.averaging.pairwise import PairwiseAveraging
+
+TOLERANCE = 0.5
+"""Maximum difference between estimates that count as converged."""
+
+
+def hold(node: Actor, value: float = 100.0) -> Script:
+    """Change this node's own value and wait until the estimates converge."""
+    stage = node.stage
+    yield node.hold(value)
+
+    def converged() -> Script:
+        estimates = yield [one.estimate() for one in stage.alive]
+        return estimates if max(estimates) - min(estimates) <= TOLERANCE else None
+
+    estimates = yield from stage.until(converged, "the estimates to converge", 60)
+    return f"{node} now holds {value:g}; all estimate a mean near {estimates[0]:.1f}."
+
+
+def _tables(node: PairwiseAveraging) -> Iterator[Table]:
+    yield Table("Average", ("own value", "estimated mean"), [(node.own, node.value)])
+
+
+DESCRIPTIONS = {
+    PairwiseAveraging: Description(
+        title="Gossip averaging",
+        summary="Random pairs of nodes replace their estimates by their average, so "
+        "every estimate converges to the mean of all values.",
+        hints=(
+            "Have one node hold 1000 and watch the estimate of another node follow.",
+            "Partition the network: each side converges to a mean of its own.",
+        ),
+        actions=(hold,),
+        scene=Scene(
+            lambda stage: hold(stage.pick(), stage.rng.randrange(10, 100)),
+            concurrency=1,
+            nodes=16,
+        ),
+        tables=_tables,
+        colors=("Offer", "Settle"),
+    )
+}

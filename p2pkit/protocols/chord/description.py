@@ -1,0 +1,86 @@
+"""Chord: actions, scene and tables, see `core.description`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+
+from msgspec import msgpack
+
+from p2pkit.core import Id, short
+from p2pkit.core.description import (
+    Actor,
+    Description,
+    Scene,
+    Script,
+    Table,
+)
+from p2pkit.protocols.chord.member import Chord, Saved
+from p2pkit.protocols.recovery import Rewrite
+from p2pkit.protocols.scripts import (
+    put,
+    put_then_get,
+)
+
+
+def _key(node: Chord, word: str) -> Id:
+    return Id(node.ring.key_for(word.encode()))
+
+
+def lookup(node: Actor, word: str = "hello") -> Script:
+    """Find the successor of the hash of a word."""
+    key = yield node.apply(_key, word)
+    owner = node.stage.name_of((yield node.lookup(key)).address)
+    return f"{node} looked up {short(key, node.stage.config.id_bits)}: {owner} owns it."
+
+
+def get(node: Actor, value: str = "hello") -> Script:
+    """Fetch the value stored under the hash of this text."""
+    found = yield node.get((yield node.apply(_key, value)))
+    return f"{node} found {'no value' if found is None else repr(value)}."
+
+
+def _tables(node: Chord) -> Iterator[Table]:
+    bits = node.config.id_bits
+    for position in node.positions:
+        at = f" at {short(position.me.id, bits)}" if len(node.positions) > 1 else ""
+        ring = [
+            ("predecessor", position.predecessor),
+            ("successors", list(position.successors)),
+        ]
+        yield Table(f"Ring{at}", ("link", "nodes"), ring)
+        rows = []
+        for to, run in groupby(enumerate(position.fingers.entries), lambda one: one[1]):
+            first, *rest = (index for index, _ in run)
+            start = short((position.me.id + 2**first) % 2**bits, bits)
+            rows.append((f"{first} to {rest[-1]}" if rest else first, start, to))
+        yield Table(f"Finger table{at}", ("finger i", "id + 2^i", "node"), rows)
+        items = position.storage.items.items()
+        held = [(short(key, bits), item.value) for key, item in items]
+        yield Table(f"Stored values{at}", ("key", "value"), held)
+
+
+def _recover(disks: Sequence[bytes]) -> Iterator[Rewrite]:
+    nodes = (msgpack.decode(disk, type=Saved) for disk in disks)
+    items = sorted(one for node in nodes for held in node.items for one in held)
+    for key, value in {key: value for key, _version, value in items}.items():
+        yield Rewrite("put", (value, Id.from_bytes(key)))
+
+
+DESCRIPTIONS = {
+    Chord: Description(
+        title="Chord",
+        summary="A distributed hash table on a ring: each key belongs to its "
+        "successor, and fingers halve the distance to it at each hop.",
+        hints=(
+            "Select a node and look up a word; each hop covers half of what is left.",
+            "Point at the rows of a finger table to see how far each finger reaches.",
+            "Kill a node and watch its predecessor switch to the next successor.",
+        ),
+        actions=(lookup, put, get),
+        scene=Scene(put_then_get),
+        tables=_tables,
+        colors=("FindSuccessor", "Nearer", "Store", "Fetch"),
+        recovery=_recover,
+    )
+}

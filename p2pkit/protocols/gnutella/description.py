@@ -1,0 +1,109 @@
+"""Gnutella and its supernodes: actions, scene and tables, see `core.description`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Any, Literal
+
+from p2pkit.core.description import (
+    Actor,
+    Description,
+    Peer,
+    Scene,
+    Script,
+    Stage,
+    Table,
+    expect,
+)
+from p2pkit.protocols.gnutella.servent import Gnutella
+from p2pkit.protocols.gnutella.ultrapeer import Supernodes
+from p2pkit.protocols.scripts import (
+    share,
+    share_songs,
+    song_of,
+)
+
+Strategy = Literal["flood", "ring", "walk", "walks"]
+
+
+def search(
+    node: Actor,
+    words: str = "birch",
+    strategy: Strategy = "flood",
+    ttl: int | None = None,
+) -> Script:
+    """Search by flooding, an expanding ring, or one or several random walks."""
+    return _found(node, words, (yield node.search(words, strategy, ttl)))
+
+
+def dynamic_query(node: Actor, words: str = "birch") -> Script:
+    """Search through the ultrapeers, which widen the query only as far as needed."""
+    return _found(node, words, (yield node.search(words)))
+
+
+def _found(node: Actor, words: str, hits: Sequence[Any]) -> str:
+    owners = sorted({node.stage.name_of(one.address) for one in hits})
+    return f"{node} searched for {words!r}: hits from {', '.join(owners) or 'no node'}."
+
+
+def _search(stage: Stage) -> Script:
+    node = stage.pick()
+    word = song_of(stage.pick(x for x in stage.alive if song_of(x) != song_of(node)))
+    hits = yield node.search(word)
+    expect(hits, f"{node} found no file that matches {word!r}")
+    return _found(node, word, hits)
+
+
+def _tables(node: Gnutella) -> Iterator[Table]:
+    links = (
+        (
+            Peer(one.peer),
+            "peer" if one.role == "stream" else one.role,
+            "outgoing" if one.ours else "incoming",
+        )
+        for one in node.links.open()
+    )
+    yield Table("Connections", ("peer", "role", "direction"), links)
+    files = ((one.name, len(one.data)) for one in node.library.files.values())
+    yield Table("Shared files", ("name", "bytes"), files)
+    yield Table(
+        "Host cache", ("peers",), [([Peer(one) for one in node.hosts.known()],)]
+    )
+
+
+_SCENE = Scene(_search, lambda stage: share_songs(stage.alive), period_s=2.0)
+
+_GNUTELLA = Description(
+    title="Gnutella",
+    summary="An unstructured overlay: a query floods from neighbor to neighbor "
+    "until its TTL runs out, and hits return along the reverse path.",
+    hints=(
+        "Search for birch with a TTL of 1, 2 and 3, and see how far the flood gets.",
+        "Search with the strategy walk: far fewer messages, and a longer wait.",
+        "Share a file at one node and search for it from the other side.",
+    ),
+    actions=(search, share),
+    scene=_SCENE,
+    tables=_tables,
+    colors=("Query", "QueryHit", "Ping", "Pong"),
+    wire="p2pkit.observe.capture.wires.gnutella:WIRE",
+    layers="p2pkit.observe.capture.layers.gnutella:Gnutella",
+)
+
+DESCRIPTIONS = {
+    Gnutella: _GNUTELLA,
+    Supernodes: replace(
+        _GNUTELLA,
+        title="Supernodes (Gnutella 0.6)",
+        summary="Leaves attach to a few ultrapeers, which route queries among "
+        "themselves and forward them only to leaves that may have a match.",
+        hints=(
+            "Run a dynamic query at a leaf: most leaves never see it.",
+            "Kill an ultrapeer and watch its leaves attach elsewhere.",
+        ),
+        actions=(dynamic_query, share),
+        scene=replace(_SCENE, options={"max_leaves": 10, "ultrapeers_per_leaf": 2}),
+        colors=("Query", "QueryHit", "RoutePatch"),
+    ),
+}

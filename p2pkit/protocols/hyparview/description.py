@@ -1,0 +1,49 @@
+"""HyParView: actions, scene and tables, see `core.description`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from p2pkit.core.description import (
+    Description,
+    Peer,
+    Scene,
+    Table,
+)
+from p2pkit.protocols.hyparview.node import HyParView
+from p2pkit.protocols.scripts import (
+    at_random,
+    broadcast,
+)
+
+
+def views(node: HyParView) -> Iterator[Table]:
+    """Yield the active and the passive view."""
+    rows = (
+        (name, [Peer(one) for one in view])
+        for name, view in (
+            ("active", node.views.active),
+            ("passive", node.views.passive),
+        )
+    )
+    yield Table("Views", ("view", "peers"), rows)
+
+
+SMALL_VIEWS = {"active": 4, "passive": 8}
+"""Settings with which single edges can be told apart in a picture."""
+
+DESCRIPTIONS = {
+    HyParView: Description(
+        title="HyParView",
+        summary="Broadcasts flood over a small active view of open connections; a "
+        "larger passive view replaces neighbors that fail.",
+        hints=(
+            "Broadcast a message and follow the flood.",
+            "Kill a neighbor of the selected node: a passive peer becomes active.",
+        ),
+        actions=(broadcast,),
+        scene=Scene(at_random(broadcast), period_s=2.0, options=SMALL_VIEWS),
+        tables=views,
+        colors=("Flooded", "Neighbor", "Shuffle", "Disconnect"),
+    )
+}

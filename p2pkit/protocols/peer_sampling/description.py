@@ -1,0 +1,48 @@
+"""Cyclon: actions, scene and tables, see `core.description`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from p2pkit.core.description import (
+    Actor,
+    Description,
+    Peer,
+    Scene,
+    Script,
+    Table,
+    expect,
+)
+from p2pkit.protocols.peer_sampling.cyclon import Cyclon
+
+
+def sample(node: Actor, count: int = 1) -> Script:
+    """Find random nodes, each at the end of a random walk."""
+    found = yield node.sample(count)
+    expect(found, f"no random walk of {node} returned")
+    return f"{node} sampled {', '.join(node.stage.name_of(one) for one in found)}."
+
+
+def _tables(node: Cyclon) -> Iterator[Table]:
+    entries = sorted(node.view.ages.items(), key=lambda entry: entry[1])
+    yield Table("Partial view", ("peer", "age"), ((Peer(a), age) for a, age in entries))
+
+
+DESCRIPTIONS = {
+    Cyclon: Description(
+        title="Cyclon",
+        summary="Peer sampling: nodes keep swapping entries of their small views, so "
+        "the overlay stays a random graph and dead peers age out.",
+        hints=(
+            "Select a node and watch its view change with every shuffle.",
+            "Kill a node and see how long other views still list it.",
+        ),
+        actions=(sample,),
+        scene=Scene(
+            lambda stage: sample(stage.pick()),
+            options={"view": 4, "shuffle": 2, "period_s": 3.0},
+        ),
+        tables=_tables,
+        colors=("Exchange", "ExchangeReply", "Sample", "Sampled"),
+    )
+}

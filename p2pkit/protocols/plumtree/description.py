@@ -1,0 +1,45 @@
+"""Plumtree: actions, scene and tables, see `core.description`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from p2pkit.core.description import (
+    Description,
+    Peer,
+    Scene,
+    Table,
+)
+from p2pkit.protocols.hyparview.description import SMALL_VIEWS, views
+from p2pkit.protocols.plumtree.node import Plumtree
+from p2pkit.protocols.scripts import (
+    at_random,
+    broadcast,
+)
+
+
+def _tables(node: Plumtree) -> Iterator[Table]:
+    rows = (
+        (topic or "(all)", kind, [Peer(one) for one in peers])
+        for topic, tree in node.spreading.by_topic.items()
+        for kind, peers in (("eager", tree.eager), ("lazy", tree.lazy))
+    )
+    yield Table("Broadcast tree", ("topic", "push", "peers"), rows)
+    yield from views(node)
+
+
+DESCRIPTIONS = {
+    Plumtree: Description(
+        title="Plumtree",
+        summary="Payloads travel along a spanning tree of eager links; lazy links "
+        "carry only message ids and repair the tree when a branch fails.",
+        hints=(
+            "Broadcast a message: each node receives the payload once.",
+            "Kill an inner node of the tree and watch for Graft messages.",
+        ),
+        actions=(broadcast,),
+        scene=Scene(at_random(broadcast), period_s=2.0, options=SMALL_VIEWS),
+        tables=_tables,
+        colors=("Gossip", "IHave", "Graft", "Prune"),
+    )
+}

@@ -1,0 +1,125 @@
+"""Publish/subscribe: actions, scene and tables, see `core.description`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from p2pkit.core.description import (
+    Actor,
+    Description,
+    Peer,
+    Scene,
+    Script,
+    Stage,
+    Table,
+)
+from p2pkit.protocols.pubsub.direct import Direct
+from p2pkit.protocols.pubsub.floodsub import Floodsub
+from p2pkit.protocols.pubsub.gossipsub import Gossipsub
+from p2pkit.protocols.pubsub.node import PubSub
+from p2pkit.protocols.scripts import (
+    at_random,
+    hearers,
+    reach,
+)
+
+TOPIC = "news"
+
+
+def publish(node: Actor, text: str = "hello", topic: str = TOPIC) -> Script:
+    """Send a message to the subscribers of a topic."""
+    stage, nodes = node.stage, node.stage.alive
+    wants = yield [one.apply(_is_subscribed, topic) for one in nodes]
+    subscribers = [one for one, is_in in zip(nodes, wants, strict=True) if is_in]
+    number = yield node.publish(topic, text.encode())
+    if not subscribers:
+        return f"{node} published {text!r}, but no node subscribes to {topic}."
+    said = yield from reach(
+        stage, repr(text), lambda: hearers(stage, number), subscribers
+    )
+    return f"{node} published on {topic}: {said} that subscribe."
+
+
+def subscribe(node: Actor, topic: str = TOPIC) -> Script:
+    """Receive what is published on a topic."""
+    yield node.subscribe(topic)
+    return f"{node} subscribes to {topic}."
+
+
+def unsubscribe(node: Actor, topic: str = TOPIC) -> Script:
+    """Stop receiving a topic."""
+    yield node.unsubscribe(topic)
+    return f"{node} no longer subscribes to {topic}."
+
+
+def _is_subscribed(node: PubSub, topic: str) -> bool:
+    return topic in node.topics.ours
+
+
+def _subscribe_all(stage: Stage) -> Script:
+    yield [one.subscribe(TOPIC) for one in stage.alive]
+    yield 1.5  # for the subscriptions to arrive, and one heartbeat of Gossipsub
+
+
+def _tables(node: PubSub) -> Iterator[Table]:
+    yield Table("Subscriptions", ("topic",), ((one,) for one in node.topics.ours))
+    rows = ((Peer(peer), list(topics)) for peer, topics in node.topics.of.items())
+    yield Table("Neighbors", ("peer", "topics"), rows)
+
+
+def _mesh_tables(node: Gossipsub) -> Iterator[Table]:
+    meshes = node.mesh.links.items()
+    rows = ((topic, [Peer(one) for one in peers]) for topic, peers in meshes)
+    yield Table("Mesh", ("topic", "peers"), rows)
+    if node.config.scoring:
+        scores = ((Peer(one), node.score(one)) for one in node.links)
+        yield Table("Peer scores", ("peer", "score"), scores)
+    yield from _tables(node)
+
+
+_SCENE = Scene(at_random(publish), _subscribe_all, period_s=2.0, nodes=24)
+
+_FLOODSUB = Description(
+    title="Floodsub",
+    summary="Publish/subscribe by flooding: every subscriber forwards each new "
+    "message to all neighbors that subscribe to its topic.",
+    hints=(
+        "Publish a message and count how many copies each node receives.",
+        "Unsubscribe a node: it no longer forwards the topic either.",
+    ),
+    actions=(publish, subscribe, unsubscribe),
+    scene=_SCENE,
+    tables=_tables,
+    colors=("Publish", "Subscriptions"),
+)
+
+DESCRIPTIONS = {
+    Floodsub: _FLOODSUB,
+    Direct: replace(
+        _FLOODSUB,
+        title="Direct publish/subscribe",
+        summary="The baseline: a publisher sends its own copy to every subscriber, and "
+        "no node forwards anything.",
+        hints=(
+            "Publish a message: the publisher carries the whole load.",
+            "Cut one of the publisher's links: that subscriber misses the message.",
+        ),
+        scene=replace(_SCENE, nodes=12, options={"topology": "complete"}),
+    ),
+    Gossipsub: replace(
+        _FLOODSUB,
+        title="Gossipsub",
+        summary="Messages travel over a sparse mesh for each topic; gossip about their "
+        "ids lets other neighbors ask for what they missed.",
+        hints=(
+            "Select a node to see which of its neighbors are in its mesh.",
+            "Kill a mesh peer and watch the next heartbeat graft another.",
+        ),
+        scene=replace(
+            _SCENE, options={"d": 3, "d_low": 2, "d_high": 4, "d_score": 2, "d_out": 1}
+        ),
+        tables=_mesh_tables,
+        colors=("Publish", "IHave", "IWant", "Graft", "Prune"),
+    ),
+}

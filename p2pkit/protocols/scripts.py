@@ -1,0 +1,109 @@
+"""Scripts that the descriptions of several protocols share, see `core.description`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+
+from p2pkit.core import Heard, RequestTimeout, short
+from p2pkit.core.description import WORDS, Actor, Call, Script, Stage, expect
+
+SPREAD_S = 20.0
+"""Maximum seconds that a broadcast may take to reach every node."""
+
+
+def reach(
+    stage: Stage,
+    what: str,
+    reached: Callable[[], Collection[str]],
+    among: Sequence[Actor] | None = None,
+) -> Script:
+    """Wait until `reached` names all running nodes, or those `among`; say how many.
+
+    The script fails with the number reached if that takes longer than `SPREAD_S`.
+    """
+    nodes = stage.alive if among is None else among
+
+    def missing() -> int:
+        names = reached()
+        return sum(one.is_alive and one.name not in names for one in nodes)
+
+    try:
+        yield from stage.until(lambda: not missing(), what, SPREAD_S)
+    except RequestTimeout:
+        reason = (
+            f"{what} did not reach {missing()} of {len(nodes)} nodes "
+            f"within {SPREAD_S:g} s"
+        )
+        raise RequestTimeout(reason) from None
+    return f"{what} reached all {sum(one.is_alive for one in nodes)} nodes"
+
+
+def hearers(stage: Stage, what: bytes, kind: type[Heard] = Heard) -> set[str]:
+    """Return the nodes that have received the message with this id during a script."""
+    return {name for name, event in stage.events(kind) if event.what == what}
+
+
+def broadcast(node: Actor, text: str = "hello") -> Script:
+    """Send a message to every node."""
+    stage = node.stage
+    number = yield node.broadcast(text.encode())
+    said = yield from reach(stage, repr(text), lambda: hearers(stage, number))
+    return f"{node} broadcast a message: {said}."
+
+
+def put(node: Actor, value: str = "hello") -> Script:
+    """Store a value under its hash."""
+    key = yield node.put(value.encode())
+    bits = getattr(node.stage.config, "id_bits", 160)
+    return f"{node} stored {value!r} under key {short(key, bits)}."
+
+
+def put_then_get(stage: Stage) -> Script:
+    """Store a value at one random node and fetch it at another."""
+    writer, reader, value = stage.pick(), stage.pick(), stage.word()
+    key = yield writer.put(value.encode())
+    yield 0.5
+    found = yield reader.get(key)
+    expect(found == value.encode(), f"{reader} did not find {value!r}")
+    return f"{writer} stored {value!r} and {reader} found it."
+
+
+def at_random(action: Callable[[Actor, str], Script]) -> Callable[[Stage], Script]:
+    """Return a workload that runs an action at a random node with a fresh word."""
+    return lambda stage: action(stage.pick(), stage.word())
+
+
+# File sharing: every node shares one song, and searches ask for that of another node.
+
+
+def song_of(node: Actor) -> str:
+    """Return the word in the name of the file that a node shares in a scene."""
+    return WORDS[node.index % len(WORDS)]
+
+
+def share(node: Actor, name: str = "my song.mp3") -> Script:
+    """Share a file with this name."""
+    yield node.share(name, name.encode() * 64)
+    return f"{node} shares {name!r}."
+
+
+def share_songs(nodes: Sequence[Actor]) -> Script:
+    """Have each of these nodes share a file."""
+    yield [x.share(f"{song_of(x)} song.mp3", song_of(x).encode() * 64) for x in nodes]
+    yield 0.5  # for indexes and query tables to learn of them
+
+
+def agree(stage: Stage, what: str, read: Callable[[Actor], Call]) -> Script:
+    """Wait until `read` gives the same result at every running node; return it."""
+
+    def results() -> Script:
+        first, *others = yield [read(one) for one in stage.alive]
+        return [first] if all(one == first for one in others) else None
+
+    (result,) = yield from stage.until(results, f"the replicas to agree on {what}")
+    return result
+
+
+def star(nodes: int) -> list[tuple[int, int]]:
+    """Return the topology in which every node is linked to the first."""
+    return [(0, one) for one in range(1, nodes)]

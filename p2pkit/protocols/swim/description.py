@@ -1,0 +1,119 @@
+"""SWIM and Serf: actions, scene and tables, see `core.description`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from p2pkit.core.description import (
+    Actor,
+    Description,
+    Scene,
+    Script,
+    Stage,
+    Table,
+)
+from p2pkit.protocols.scripts import (
+    at_random,
+    reach,
+)
+from p2pkit.protocols.swim.messages import ViewChanged
+from p2pkit.protocols.swim.node import Swim
+from p2pkit.protocols.swim.serf import Serf, UserEvent
+
+CRASH_EVERY = 12
+"""Rounds of the workload between two crashes."""
+
+
+def ping(node: Actor, peer: Actor | None = None) -> Script:
+    """Probe a member directly; a random one if none is chosen."""
+    stage = node.stage
+    peer = peer or stage.pick(one for one in stage.alive if one.index != node.index)
+    took_s = yield node.ping(peer.address)
+    return f"{node} pinged {peer}, which answered in {1000 * took_s:.1f} ms."
+
+
+def publish(node: Actor, event: str = "deploy") -> Script:
+    """Gossip a user event to every member."""
+    stage = node.stage
+    yield node.publish(event)
+
+    def reached() -> set[str]:
+        return {name for name, one in stage.events(UserEvent) if one.name == event}
+
+    return f"{node} sent an event: {(yield from reach(stage, repr(event), reached))}."
+
+
+def query(node: Actor, name: str = "uptime") -> Script:
+    """Ask every member and collect the responses."""
+    responses = yield node.query(name)
+    return f"{node} asked {name!r}; {len(responses)} members responded."
+
+
+def _answer_queries(stage: Stage) -> Script:
+    yield [one.answer("uptime", b"up") for one in stage.alive]
+
+
+def _probe_or_crash(stage: Stage) -> Script:
+    """Ping a member; now and then crash the last node until all have noticed."""
+    victim, others = stage[-1], stage.alive[:-1]
+    if stage.number % CRASH_EVERY != 1 or not victim.is_alive or "down" in stage.memory:
+        node = stage.pick(others)
+        return (yield from ping(node, stage.pick(x for x in others if x is not node)))
+
+    def noticed() -> set[str]:
+        changes = stage.events(ViewChanged)
+        return {x for x, it in changes if (it.peer, it.state) == (victim.id, "dead")}
+
+    began_s = stage.memory["down"] = stage.now()
+    yield victim.kill()
+    try:
+        yield from reach(stage, f"the failure of {victim}", noticed, others)
+        took_s = stage.now() - began_s
+    finally:
+        del stage.memory["down"]
+    if not victim.is_alive:
+        yield victim.restart()
+    return f"{victim} was killed; all members declared it dead within {took_s:.1f} s."
+
+
+def _tables(node: Swim) -> Iterator[Table]:
+    members = sorted(node.members, key=lambda x: (str(x.state) == "alive", x.address))
+    rows = ((one.contact, str(one.state), one.incarnation) for one in members)
+    yield Table("Membership list", ("member", "state", "incarnation"), rows)
+
+
+_SWIM = Description(
+    title="SWIM",
+    summary="Failure detection: each node probes one member per period, asks "
+    "others to probe if it gets no answer, and gossips suspicions. The scene keeps "
+    "killing the last node.",
+    hints=(
+        "Select a node and watch a killed member go from alive to suspect to dead.",
+        "Cut one link: indirect probes keep both of its ends alive.",
+        "Pause a node for two seconds: it refutes the suspicion.",
+    ),
+    actions=(ping,),
+    scene=Scene(_probe_or_crash, nodes=12, min_nodes=3),
+    tables=_tables,
+    colors=("Ping", "Ack", "IndirectPing", "Suspect", "Dead", "Compound"),
+    wire="p2pkit.observe.capture.wires.numbered:MEMBERLIST",
+    layers="p2pkit.observe.capture.layers.memberlist:Memberlist",
+)
+
+DESCRIPTIONS = {
+    Swim: _SWIM,
+    Serf: replace(
+        _SWIM,
+        title="Serf",
+        summary="User events and queries ride on SWIM's gossip and reach every member "
+        "within a few rounds.",
+        hints=(
+            "Publish an event and watch it spread.",
+            "Kill a member, then run a query and count the responses.",
+        ),
+        actions=(publish, query, ping),
+        scene=Scene(at_random(publish), _answer_queries, period_s=2.0, nodes=12),
+        colors=("User", "Compound", "Ping", "Ack"),
+    ),
+}

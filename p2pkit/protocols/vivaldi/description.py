@@ -1,0 +1,79 @@
+"""Vivaldi: actions, scene and tables, see `core.description`."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+
+from p2pkit.core.description import (
+    Actor,
+    Description,
+    Latencies,
+    Peer,
+    Scene,
+    Script,
+    Stage,
+    Table,
+)
+from p2pkit.protocols.vivaldi.node import Vivaldi
+
+
+def measure(node: Actor, peer: Actor | None = None) -> Script:
+    """Measure the round trip to a peer and compare it with the prediction."""
+    stage = node.stage
+    peer = peer or stage.pick(one for one in stage.alive if one.index != node.index)
+    measured_s = yield node.measure(peer.address)
+    predicted_s = yield node.distance(peer.address)
+    return (
+        f"{node} to {peer}: {1000 * measured_s:.0f} ms measured, "
+        f"{1000 * predicted_s:.0f} ms predicted by their coordinates."
+    )
+
+
+def nearest(node: Actor, count: int = 3) -> Script:
+    """Name the peers with the shortest predicted round trips."""
+    names = [node.stage.name_of(one) for one in (yield node.nearest(count))]
+    return f"Nearest to {node}: {', '.join(names) or 'it has met no peer yet'}."
+
+
+def _place_on_a_grid(stage: Stage) -> Script:
+    """Give each link a latency that grows with distance on a grid, four nodes wide."""
+    yield Latencies(_grid_s)
+
+
+def _grid_s(a: int, b: int) -> float:
+    return 0.02 * math.dist(divmod(a, 4), divmod(b, 4))
+
+
+def _tables(node: Vivaldi) -> Iterator[Table]:
+    own = node.position.coordinate
+    row = ([round(1000 * one, 1) for one in own.vector], 1000 * own.height_s, own.error)
+    yield Table("Coordinate", ("position (ms)", "height (ms)", "error"), [row])
+    rows = (
+        (Peer(peer), 1000 * met.rtts_s[-1], 1000 * node.distance(peer))
+        for peer, met in sorted(node.met.items())
+        if met.rtts_s
+    )
+    yield Table("Round trips", ("peer", "measured (ms)", "predicted (ms)"), rows)
+
+
+DESCRIPTIONS = {
+    Vivaldi: Description(
+        title="Vivaldi",
+        summary="Network coordinates: each ping moves a node like a spring, until "
+        "distances between coordinates predict round-trip times.",
+        hints=(
+            "Select a node and watch the predicted round trips approach the measured.",
+            "Slow one link down: no coordinates fit, and the error grows.",
+        ),
+        actions=(measure, nearest),
+        scene=Scene(
+            lambda stage: measure(stage.pick()),
+            _place_on_a_grid,
+            nodes=16,
+            options={"dimensions": 2, "round_s": 0.5},
+        ),
+        tables=_tables,
+        colors=("Ping", "Pong"),
+    )
+}
