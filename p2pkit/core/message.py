@@ -6,9 +6,10 @@ import re
 import struct
 import warnings
 from collections.abc import Callable
+from enum import Enum
 from functools import reduce
 from operator import or_
-from typing import Any, Protocol, Self
+from typing import Any, Protocol, Self, get_type_hints
 
 import msgspec
 
@@ -222,6 +223,14 @@ class LengthPrefix:
         return messages
 
 
+def _has_enum(value: Any) -> bool:
+    if isinstance(value, dict):
+        value = list(value.items())
+    if isinstance(value, (tuple, list, set, frozenset)):
+        return any(map(_has_enum, value))
+    return isinstance(value, Enum) and not isinstance(value, (int, str))
+
+
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
     """Base of every protocol's settings."""
 
@@ -242,6 +251,10 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
             )
             raise LocalProtocolError(reason)
         fields = msgspec.structs.asdict(config or cls()) | changes
+        for name, value in fields.items():
+            # msgspec converts the value of a plain Enum member, but not the member.
+            if _has_enum(value) and get_type_hints(cls)[name] not in (Any, object):
+                fields[name] = msgspec.to_builtins(value, builtin_types=[bytes])
         try:
             return msgspec.convert(fields, cls)
         except msgspec.ValidationError as error:

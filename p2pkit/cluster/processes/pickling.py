@@ -5,6 +5,7 @@ Builds on cloudpickle. `modules` decides what goes by value, `classes` rebuilds 
 
 from __future__ import annotations
 
+import builtins
 import dis
 import functools
 import importlib
@@ -202,6 +203,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         self._functions.append(function)
         names = _names_in(function)
         self._names |= names
+        if "display" in names and hasattr(builtins, "display"):  # IPython's
+            self._pending.append(Call(_provide_display))
         file = function.__code__.co_filename
         if file not in self._lines and not os.path.isfile(file):
             self._lines[file] = linecache.getlines(file)  # those of a cell
@@ -326,6 +329,13 @@ def _new_module(name: str, package: str | None, file: str | None) -> ModuleType:
 def _register(module: ModuleType) -> ModuleType:
     sys.modules.setdefault(module.__name__, module)  # for imports inside functions
     return module
+
+
+def _provide_display() -> None:
+    def display(*values: object, **_: object) -> None:
+        sys.stdout.writelines(f"{one!r}\n" for one in values)
+
+    vars(builtins).setdefault("display", display)
 
 
 def _cached(function: Callable[..., Any], parameters: dict[str, Any]) -> Any:

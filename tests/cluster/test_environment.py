@@ -1,0 +1,168 @@
+"""Clusters in a script whose files, limits or libraries are not the usual ones."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from textwrap import dedent
+
+import pytest
+
+from p2pkit import Cluster
+from tests.cluster.pinger import Pinger
+
+ROOT = Path(__file__).parents[2]
+
+MODULE = """
+from __future__ import annotations
+import dataclasses
+from p2pkit.core import Message, MsgpackCodec, Protocol
+from .limits import LIMIT
+FANOUT = 1
+@dataclasses.dataclass
+class Inner:
+    n: int
+@dataclasses.dataclass
+class Outer:
+    inner: Inner
+class Note(Message, frozen=True):
+    outer: Outer
+class Mine(Protocol):
+    codec = MsgpackCodec(Note)
+    RETRIES = 1
+    def receive(self, sender, message):
+        pass
+    def version(self, note=Note(None)):
+        return "old", LIMIT, FANOUT, self.RETRIES, type(note) is Note
+def version(case):
+    return Mine.version(Mine)
+"""
+
+START = """
+import os, pathlib
+from p2pkit import Cluster
+from p2pkit.harness.parallel import spread
+from package import mine
+def edit(name, old, new):
+    path = pathlib.Path(mine.__file__).with_name(name)
+    path.write_text(path.read_text().replace(old, new))
+"""
+
+
+def run(folder: Path, code: str) -> list[str]:
+    """Run a script beside a package that is older than its interpreter."""
+    package = folder / "package"
+    package.mkdir()
+    (package / "__init__.py").write_text("")
+    (package / "limits.py").write_text("LIMIT = 1")
+    (package / "mine.py").write_text(MODULE)
+    done = subprocess.run(
+        [sys.executable, "-W", "error", "-c", dedent(code)],
+        capture_output=True,
+        text=True,
+        timeout=180,
+        cwd=folder,
+        env=os.environ | {"PYTHONPATH": str(ROOT)},
+        check=False,
+    )
+    assert (done.returncode, done.stderr) == (0, "")
+    return done.stdout.splitlines()
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "pass",
+        "edit('limits.py', '1', '22')",
+        "edit('mine.py', 'def ', 'half an edit ')",
+        "os.remove(mine.__file__)",
+    ],
+)
+def test_hosts_and_workers_run_the_code_that_is_loaded(tmp_path, change):
+    code = f"""
+{change}
+mine.FANOUT, mine.Mine.RETRIES = 2, 3
+with Cluster(mine.Mine, 1, 1) as cluster:
+    print(cluster[0].version(mine.Note(mine.Outer(mine.Inner(1)))))
+print(*dict(spread(mine.version, [0])).values())
+"""
+    assert run(tmp_path, START + code) == ["('old', 1, 2, 3, True)"] * 2
+
+
+def test_a_process_that_restarts_after_an_edit_runs_the_same_code(tmp_path):
+    code = """
+with Cluster(mine.Mine, 1, 1) as cluster:
+    edit("mine.py", "old", "new")
+    cluster.kill(0)
+    cluster.restart(0)
+    print(cluster[0].version(mine.Note(None)))
+"""
+    assert run(tmp_path, START + code) == ["('old', 1, 1, 1, True)"]
+
+
+def test_too_few_descriptors_give_an_error_and_just_enough_a_cluster(tmp_path):
+    code = """
+        import os, resource
+        from p2pkit import Cluster
+        from p2pkit.core import SpawnFailed
+        from p2pkit.protocols import Kademlia
+        hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+        for free in range(2, 60):
+            limit = len(os.listdir("/dev/fd")) + free
+            resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
+            try:
+                with Cluster(Kademlia, 4, 4) as cluster:
+                    print(cluster[1].get(cluster.wait_ready()[0].put(b"works")))
+                break
+            except SpawnFailed as error:
+                print(error)
+    """
+    *errors, last = run(tmp_path, code)
+
+    assert last == "b'works'"
+    assert errors
+    assert all("ulimit -n" in one for one in errors)
+
+
+def test_a_cell_can_run_again_and_again_with_few_descriptors(tmp_path):
+    code = """
+        import os, resource
+        os.environ["IPYTHONDIR"] = os.getcwd()
+        from IPython.core.interactiveshell import InteractiveShell
+        shell = InteractiveShell.instance()
+        shell.run_cell("from p2pkit import *; from p2pkit.protocols import Kademlia")
+        hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+        limit = len(os.listdir("/dev/fd")) + 50  # room for two clusters
+        resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
+        for _ in range(5):
+            cell = "cluster = Cluster(Kademlia, 1, 1).start(); cluster"
+            shell.run_cell(cell, store_history=True).raise_error()
+        print(["closed" in repr(one) for one in shell.user_ns["Out"].values()])
+    """
+    assert run(tmp_path, code)[-1] == "[True, True, True, True, False]"
+
+
+def test_virtual_time_and_trials_do_not_import_zmq(tmp_path):
+    code = """
+        import sys
+        from p2pkit import Cluster
+        from p2pkit.harness import Trial
+        from p2pkit.protocols import Kademlia
+        with Cluster(Kademlia, 4, carrier="virtual", run_folder="run") as cluster:
+            print(cluster[1].get(cluster.wait_ready()[0].put(b"works")))
+        print("zmq" in sys.modules)
+    """
+    assert run(tmp_path, code) == ["b'works'", "False"]
+
+
+def test_a_temporary_folder_with_a_name_of_many_bytes(monkeypatch):
+    with tempfile.TemporaryDirectory(dir="/tmp") as home:
+        folder = Path(home, "\N{SNOWMAN}" * 30)
+        folder.mkdir()
+        monkeypatch.setattr(tempfile, "tempdir", str(folder))
+
+        with Cluster(Pinger, 1, 1) as cluster:
+            assert cluster[0].state == "alive"
