@@ -1,6 +1,6 @@
-"""The plugin for pytest: clusters as fixtures, seeds as cases, evidence of what fails.
+"""The pytest plugin: cluster fixtures, one test per seed, and reports of trials.
 
-Every pytest loads it where p2pkit is installed, so it loads nothing before it is used.
+pytest loads it wherever p2pkit is installed, so it imports nothing until it is used.
 """
 
 from __future__ import annotations
@@ -22,28 +22,36 @@ FIXTURES = {"virtual_cluster", "real_cluster"}
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add our options."""
+    """Add the command-line options."""
     ours = parser.getgroup("p2pkit")
-    ours.addoption("--seeds", type=int, help="seeds of each test that is marked seeds")
-    ours.addoption("--evidence", metavar="FOLDER", help="where pages of failures go")
+    ours.addoption("--seeds", type=int, help="number of seeds for tests marked seeds")
+    ours.addoption("--evidence", metavar="FOLDER", help="where to write trial reports")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Say what our marker means."""
-    told = "seeds(n): run with the seeds 0 to n - 1, which `cluster_seed` tells"
-    config.addinivalue_line("markers", told)
+    """Register the marker, and validate ``--seeds``."""
+    marker = "seeds(n): run once for each `cluster_seed` from 0 to n - 1"
+    config.addinivalue_line("markers", marker)
+    seeds = config.getoption("--seeds")
+    if seeds is not None and seeds < 1:
+        reason = f"--seeds must be at least 1, not {seeds}"
+        raise pytest.UsageError(reason)
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
-    """Make a case of each seed, which pytest can spread, stop at, and have again."""
+    """Make one test per seed, which pytest can distribute, select and rerun."""
     marker = metafunc.definition.get_closest_marker("seeds")
     if marker is not None:
-        seeds = metafunc.config.getoption("--seeds") or marker.args[0]
+        given = next(iter((*marker.args, *marker.kwargs.values())), None)
+        seeds = metafunc.config.getoption("--seeds") or given
+        if not isinstance(seeds, int) or seeds < 1:  # pytest would skip the test
+            reason = f"pytest.mark.seeds takes a count of at least 1, not {given!r}"
+            pytest.fail(reason, pytrace=False)
         metafunc.parametrize("cluster_seed", range(seeds), ids="seed{}".format)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Have a node that crashes fail its test."""
+    """Make a test fail if one of its nodes crashes."""
     strict = pytest.mark.filterwarnings("error::p2pkit.core.CrashWarning")
     for item in items:
         if FIXTURES & set(getattr(item, "fixturenames", ())):
@@ -58,13 +66,13 @@ def cluster_seed() -> int:
 
 @pytest.fixture
 def virtual_cluster(cluster_seed: int) -> Iterator[MakeCluster]:
-    """Return what makes clusters in virtual time, with the test's seed."""
+    """Return a factory of clusters in virtual time, with the test's seed."""
     yield from _made(seed=cluster_seed, carrier="virtual")
 
 
 @pytest.fixture
 def real_cluster(cluster_seed: int) -> Iterator[MakeCluster]:
-    """Return what makes clusters of processes, with the test's seed."""
+    """Return a factory of clusters on real sockets, with the test's seed."""
     yield from _made(seed=cluster_seed, carrier="real")
 
 
@@ -84,11 +92,15 @@ def _made(**usual: Any) -> Iterator[MakeCluster]:
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Write the page of a trial that does not hold, and say where it is."""
+    """Record the outcome of a trial that does not hold, and write its report."""
     report = yield
     trial = sys.modules.get("p2pkit.harness.trial")  # loaded if one was run
     error = call.excinfo.value if call.excinfo else None
-    if trial is not None and isinstance(error, trial.Broken):
+    if trial is None or not isinstance(error, (trial.Broken, trial.Inconclusive)):
+        return report
+    outcome = "fails" if isinstance(error, trial.Broken) else "inconclusive"
+    item.user_properties.append(("verdict", outcome))
+    if error.played is not None:
         from p2pkit.harness import evidence
 
         given = item.config.getoption("--evidence")

@@ -1,4 +1,4 @@
-"""`p2pkit test` tries protocols, `p2pkit conform` holds a node against its wire."""
+"""`p2pkit test` runs trials; `p2pkit conform` checks a node against its wire format."""
 
 from __future__ import annotations
 
@@ -16,30 +16,28 @@ from p2pkit.harness.conformance import conform
 
 
 def run_trials(file: Path, seeds: int, only: str | None) -> None:
-    """Try many seeds; write a page of the shortest run that breaks a claim."""
+    """Run many seeds of each trial; write a report for each that does not hold."""
     failed = False
     for name, trial in _trials_of(file, only).items():
         result = trial.seeds(seeds)
         say(f"{name}: {result!r}")
-        if result.failed:
-            failed = True
-            played = trial.shrink(trial.play(result.failed[0]))
+        failed |= result.outcome != "holds"
+        if (result.failed or result.unknown) and not (
+            played := trial.example(result)
+        ).holds:
             page = Path(f"{file.stem}-{name}.html")
             again = evidence.command_of(file, name, page)
             evidence.save(trial, played, page, again)
-            say(f"{played!r}\n\nOpen {page}. To have this run again: {again}")
-        if result.is_cut_short:
+            if played.wrong:
+                say(f"{played!r}\n")
+            say(f"Open {page}. To replay this run: {again}")
+        if result.is_interrupted:
             raise KeyboardInterrupt
-        if len(result.unknown) == len(result.tried):
-            failed = True
-            warn(
-                f"{name} has tested nothing: let clients call what its claims are about"
-            )
     _end(failed)
 
 
 def have_again(file: Path, only: str | None, page: Path) -> None:
-    """Have the run of a page of evidence again."""
+    """Replay the run that a report holds."""
     case = evidence.read(page)
     played = [one.play(case) for one in _trials_of(file, only).values()]
     say("\n".join(map(repr, played)))
@@ -47,7 +45,7 @@ def have_again(file: Path, only: str | None, page: Path) -> None:
 
 
 def run_twice(file: Path, only: str | None) -> None:
-    """Run a seed in two processes, and tell what differs first."""
+    """Run one seed in two processes, and report the first difference."""
     found = [evidence.same_again(one, 0) for one in _trials_of(file, only).values()]
     say("\n".join(map(repr, found)))
     _end(not all(found))
@@ -70,7 +68,7 @@ def _end(failed: bool) -> None:
 
 
 def _names_in(file: Path) -> dict[str, Any]:
-    """Run a file; of an error in it show the author's lines, without ours above."""
+    """Run a file; show a traceback only from the file's own first frame on."""
     try:
         return runpy.run_path(str(file))
     except P2PError:

@@ -1,7 +1,7 @@
-"""Floor 6: scenarios and subjects in, verdicts out.
+"""The test harness.
 
-A `Subject` is code under examination; a `Scenario` is what it is put through; a
-`Verdict` says which properties hold, with the evidence.
+A `Trial` tests your own protocol under random workloads and faults. A `Scenario` is one
+scripted run, which the check of a lab applies to a student's code (a `Subject`).
 """
 
 from typing import TYPE_CHECKING
@@ -72,7 +72,7 @@ from p2pkit.observe.history import (
 if TYPE_CHECKING:
     from p2pkit.cluster.nemesis import Chaos, Step
     from p2pkit.harness import evidence
-    from p2pkit.harness.trial import Broken, Case, Trial, zipf
+    from p2pkit.harness.trial import Broken, Case, Inconclusive, Trial, zipf
 
 __all__ = [
     "Act",
@@ -88,6 +88,7 @@ __all__ = [
     "Exchange",
     "Fate",
     "Finding",
+    "Inconclusive",
     "Journal",
     "LocalSubject",
     "Model",
@@ -140,5 +141,5 @@ __all__ = [
 __getattr__, __dir__, _ = lazy_loader.attach(
     __name__,
     submodules={"evidence"},
-    submod_attrs={"trial": ["Broken", "Case", "Chaos", "Step", "Trial", "zipf"]},
+    submod_attrs={"trial": ["Broken", "Case", "Chaos", "Inconclusive", "Step", "Trial", "zipf"]},
 )

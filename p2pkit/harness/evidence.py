@@ -1,7 +1,7 @@
-"""Evidence: how a protocol broke, on one page that can be opened offline and sent on.
+"""Evidence: the report of one run, as a self-contained HTML page.
 
-It has the claim that failed, the steps, what clients saw, each message, the author's
-own lines that ran, and the command that has the run again: the page holds the case.
+It shows the verdicts, the steps, the operation history, each message, the lines of the
+protocol that ran, and the replay command. The page embeds the case for that command.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ MARGIN_S = 0.02
 """Time that is shown before the first step, and after the last answer."""
 
 COLORS = {"ok": "#9ccbb0", "unknown": "#e8d59a", "failed": "#d9d9d9"}
-"""Bars of calls, by what became of them."""
+"""Color of a call's bar, by its outcome."""
 
 BEGIN, END = '<script type="text/plain" id="case">', "</script>"
 
@@ -61,7 +61,7 @@ class Drawn(NamedTuple):
     messages: SpaceTime
 
     def _repr_html_(self) -> str:
-        return svg_image(self.calls, "What clients saw") + self.messages._repr_html_()
+        return svg_image(self.calls, "Operation history") + self.messages._repr_html_()
 
     def __repr__(self) -> str:
         return f"<Drawn: {self.messages.diagram.caption}>"
@@ -93,38 +93,40 @@ def draw(trial: Trial, played: Played) -> Drawn:
 
 
 def save(trial: Trial, played: Played, path: Path, command: str) -> None:
-    """Write the page of a run that fails; `command` has the run again."""
+    """Write the report of a watched run; `command` is shown as the way to replay it."""
     case, (calls, drawn) = played.case, draw(trial, played)
     shapes, height = drawn.diagram.shapes()
     svg = to_svg(shapes, WIDTH, height, drawn.diagram.caption, live=True)
     texts = [drawn.text(i) for i in range(1, len(drawn.diagram.arrows) + 1)]
-    title = "; ".join(one.claim for one in played.wrong) or "every claim holds"
+    claims = "; ".join(one.claim for one in played.wrong or played.undecided)
+    title = f"{played.outcome.capitalize()}: {claims or 'every property'}"
     above = [
-        f"<h1>Not so: {escape(title)}</h1>" if played.wrong else "<h1>All holds</h1>",
-        *(f"<p>{escape(one.detail)}</p>" for one in played.wrong),
+        f"<h1>{escape(title)}</h1>",
+        *(f"<p>{escape(one.line())}</p>" for one in (*played.wrong, *played.undecided)),
+        f"<p>Operations: {played.operations}.</p>",
         f"<pre>{escape(played.told())}</pre>",
-        "<h2>What clients saw</h2>",
+        "<h2>Operation history</h2>",
         calls,
-        "<h2>What nodes told each other</h2>",
+        "<h2>Messages</h2>",
     ]
     then = overlay_when_broken(trial, played)
     overlay = then or played.overlay
     below = [
-        f"<h2>Who knew whom {'when it broke' if then else 'at the end'}</h2>",
-        still(overlay).svg() if overlay else "<p>Nobody watched.</p>",
+        f"<h2>The overlay {'at the violation' if then else 'at the end'}</h2>",
+        still(overlay).svg() if overlay else "<p>Not recorded.</p>",
         f"<h2>The lines of {escape(trial.protocol.__name__)} that ran</h2>",
         f"<pre>{escape(_own_lines(trial, case))}</pre>",
-        f"<h2>To have this run again</h2><pre>{escape(command)}</pre>",
+        f"<h2>To replay this run</h2><pre>{escape(command)}</pre>",
         f"{BEGIN}{escape(case.text())}{END}\n",
     ]
     page = write_page(svg, texts, title, "\n".join(above) + "\n", "\n".join(below))
-    path.write_text(page, encoding="utf-8")
+    Path(path).write_text(page, encoding="utf-8")
 
 
 def overlay_when_broken(trial: Trial, played: Played) -> Snapshot | None:
-    """Run a case again, and return the overlay at the moment at which a claim failed.
+    """Replay a run, and return the overlay at the time when a property failed.
 
-    None if no claim names a moment.
+    Returns None if no verdict has such a time.
     """
     broke_s, seen = played.broke_s, list[Snapshot]()
     if broke_s is None:
@@ -141,20 +143,22 @@ def overlay_when_broken(trial: Trial, played: Played) -> Snapshot | None:
 
 
 def command_of(file: Path, name: str, page: Path) -> str:
-    """Return the command that has the run of a page again, of a file's trial."""
+    """Return the command that replays a report with the trial `name` of `file`."""
     return shlex.join(
         ["p2pkit", "test", str(file), "--only", name, "--again", str(page)]
     )
 
 
 def read(path: Path) -> Case:
-    """Return the case that a page holds.
-
-    Raises `LabError` if it holds none.
-    """
-    _, found, rest = path.read_text(encoding="utf-8").partition(BEGIN)
+    """Return the case that a report embeds; raise `LabError` if there is none."""
+    try:
+        text = Path(path).read_text(encoding="utf-8", errors="replace")
+    except OSError as error:
+        reason = f"cannot read the report {path}: {error.strerror}"
+        raise LabError(reason) from None
+    _, found, rest = text.partition(BEGIN)
     if not found:
-        reason = f"{path} is no page of evidence: it holds no case"
+        reason = f"{path} contains no run to replay: give a report of p2pkit test"
         raise LabError(reason)
     return Case.read(unescape(rest.partition(END)[0]))
 
@@ -178,7 +182,7 @@ def _calls(played: Played, diagram: Diagram) -> str:
         is_late = x > WIDTH / 2
         at, anchor = (x - 5, "end") if is_late else (x + 4, "start")
         shapes.append(Words(at, y + 13, said, anchor=anchor))
-    return to_svg(shapes, WIDTH, LANE * len(played.history) + 8, "What clients saw")
+    return to_svg(shapes, WIDTH, LANE * len(played.history) + 8, "Operation history")
 
 
 # The author's own lines: those that ran, and those that make a run its own.
@@ -226,12 +230,12 @@ def _listed(code: CodeType, ran: set[int]) -> Iterator[str]:
 
 
 def same_again(trial: Trial, seed: int) -> Verdict:
-    """Tell whether a seed gives the same run in another process, to the byte.
+    """Check determinism: whether a seed gives an identical run in another process.
 
-    If not, the first difference is named, and what may have caused it.
+    If not, the verdict names the first difference and a likely cause.
     """
     name, before = "the same seed gives the same run", os.environ.get("PYTHONHASHSEED")
-    # Whose sets have another order there.
+    # Sets then iterate in another order in the other process.
     os.environ["PYTHONHASHSEED"] = "1" if before != "1" else "2"
     try:
         [(_, there)] = spread(partial(_story, trial), [seed])
@@ -254,11 +258,11 @@ def _story(trial: Trial, seed: int) -> list[tuple[float, str, bytes]]:
     """Return all that happens in a run, in order of time."""
     played = trial.play(seed, watched=True)
     told = [
-        (one.at_s, f"{one.source} tells {one.target} {one.kind}", one.data)
+        (one.at_s, f"{one.source} sends {one.kind} to {one.target}", one.data)
         for one in played.flights
     ]
     told += [
-        (one.at_s, f"{one.node} says {type(one.event).__name__}", canonical(one.event))
+        (one.at_s, f"{one.node} emits {type(one.event).__name__}", canonical(one.event))
         for one in played.trace
     ]
     return sorted(told, key=lambda one: one[0])

@@ -21,6 +21,7 @@ from p2pkit.core import Delivered, Operation, Record, RequestTimeout, brief
 from p2pkit.core.libraries import public_key
 from p2pkit.faults.link import LONGEST_S, Constant, Link, Uniform
 from p2pkit.harness import stores
+from p2pkit.harness.arguments import require
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.ring import ring, symmetry
 from p2pkit.observe.verdict import Verdict
@@ -37,9 +38,12 @@ def without(protocol: str, safeguard: str) -> Trial:
 
     Examples
     --------
-    >>> print(without("swim", "objects when it is suspected").seeds(range(1, 2)))
-    1 of 1 seeds fail
+    >>> without("swim", "objects when it is suspected").play(1).outcome
+    'fails'
     """
+    require(protocol in BUGS, f"protocol must be one of {list(BUGS)}", protocol)
+    known = list(BUGS[protocol])
+    require(safeguard in known, f"safeguard must be one of {known}", safeguard)
     whole, take_out = WHOLE[protocol], BUGS[protocol][safeguard]
     if isinstance(take_out, Mapping):
         return whole.of(whole.protocol, **take_out)

@@ -127,13 +127,8 @@ class Operations(NamedTuple):
     @classmethod
     def of(cls, calls: Iterable[Call]) -> Operations:
         """Count the outcomes of some calls."""
-        outcomes = [one.outcome for one in calls]
+        outcomes: list[str] = [one.outcome for one in calls]
         return cls(*map(outcomes.count, cls._fields))
-
-    @classmethod
-    def total(cls, parts: Iterable[Operations]) -> Operations:
-        """Add up several counts."""
-        return cls(*map(sum, zip(*parts, strict=True)))
 
     def __str__(self) -> str:
         return f"{self.ok:,} ok, {self.failed:,} failed, {self.unknown:,} unknown"

@@ -1,400 +1,285 @@
-"""Histories: who called what, when, and what came back; and whether that can be right.
+"""Consistency checkers: properties of the operation history of a run.
 
-What it shows: many clients at once see one register as if calls were made one after the
-other, each at some moment between its beginning and its end. If there is no such
-order, the store is wrong, however plausible each single answer looks. Weaker promises
-(`last_write`, `read_your_writes`, `monotonic_reads`) are judged by what surely was
-overwritten before.
-Source: M. Herlihy and J. Wing, "Linearizability", TOPLAS 1990; for the search G. Lowe,
-"Testing for linearizability", 2017; for spans P. Gibbons and E. Korach, "Testing shared
-memories", SIAM J. Comput. 1997; for sessions D. Terry et al., "Session guarantees for
-weakly consistent replicated data", PDIS 1994.
+Each function here returns a property: a function that takes a run (a cluster, or
+anything with a `history`) and returns a `Verdict`. The verdict is inconclusive when
+the history contains nothing that could have violated the property.
 """
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Hashable, Iterator, Sequence
-from itertools import pairwise
+from collections.abc import Callable, Hashable
+from dataclasses import replace
 from math import inf
-from operator import attrgetter
-from typing import Any, NamedTuple, Protocol
+from numbers import Real
+from typing import Any
 
-from p2pkit.observe.calls import Call as Call
-from p2pkit.observe.calls import History as History
-from p2pkit.observe.calls import brief as brief
+from p2pkit import core
+from p2pkit.core import LabError, RequestTimeout
+from p2pkit.observe.calls import Call, History, Operations, brief, shown
+from p2pkit.observe.linearize import Undecided
+from p2pkit.observe.models import Key, Model, Register, Single
+from p2pkit.observe.values import frozen
 from p2pkit.observe.verdict import Verdict
 
-MOST_STATES = 200_000
-"""States that a search looks at before it gives up: some seconds' work."""
-
-
-class Undecided(Exception):  # it is no error of anybody's
-    """A search saw too many states to go on."""
-
-
-class Single(Protocol):
-    """What a single copy would do: a `Register`, or a `Model` of one's own."""
-
-    def unexplained(self, calls: list[Call]) -> list[Call]:
-        """Return calls that no order explains, as few as show it; none if all fit."""
-        ...
-
-
-class Model(NamedTuple):
-    """A single copy, as a state and what a call does to it.
-
-    Parameters
-    ----------
-    first : object
-        Its state before any call; states are hashable.
-    step : callable
-        Takes a state and a call; returns whether the call may have its result there,
-        and the state after it.
-    looks : sequence of str
-        Verbs that never change the state. Who names them is answered faster.
-    """
-
-    first: Hashable
-    step: Callable[[Any, Call], tuple[bool, Hashable]]
-    looks: Sequence[str] = ()
-
-    def unexplained(self, calls: list[Call]) -> list[Call]:
-        """Look for an order of the calls; return those around the one that never fits.
-
-        The next in order can be any that began before all that are left have ended.
-        One of unknown end may come anywhere later, or never. What was seen once (which
-        calls are done, and the state then) is not tried again.
-
-        Raises
-        ------
-        Undecided
-            If there are too many orders to try.
-        """
-        todo = sorted(calls, key=lambda one: one.began_s)
-        must = sum(1 << at for at, one in enumerate(todo) if one.outcome == "ok")
-        seen, furthest = {(0, self.first)}, 0
-        twins = _twins(todo)
-        tried = [(self.first, 0, _next_ones(todo, twins, 0))]
-        while tried:
-            state, done, rest = tried[-1]
-            if done & must == must:
-                return []
-            at = next(rest, None)
-            if at is None:
-                tried.pop()
-                continue
-            fits, after = self.step(state, todo[at])
-            if not fits:
-                furthest = max(furthest, at)
-            elif after == state and not must >> at & 1:
-                continue  # as if it had never been done, which it may be
-            elif (now := (done | 1 << at, after)) not in seen:
-                if todo[at].verb in self.looks:  # it can never come better
-                    tried.pop()
-                seen.add(now)
-                tried.append((after, now[0], _next_ones(todo, twins, now[0])))
-                if len(seen) > MOST_STATES:
-                    raise Undecided
-        stuck = todo[furthest]
-        around = [one for one in todo if one.began_s <= stuck.ended_s]
-        return [*(one for one in around if one is not stuck), stuck][-9:]
-
-
-def _twins(todo: list[Call]) -> list[int]:
-    """Return for each call the one before it that is alike, as a bit.
-
-    Of calls with unknown ends, which ask for the same, the first may well be the first.
-    """
-    seen: dict[Hashable, int] = {}
-    found = []
-    for at, one in enumerate(todo):
-        key = (one.verb, repr(one.args)) if one.outcome == "unknown" else at
-        found.append(seen.get(key, 0))
-        seen[key] = 1 << at
-    return found
-
-
-def _next_ones(todo: list[Call], twins: list[int], done: int) -> Iterator[int]:
-    """Yield what can be next: what began before all that are left have ended."""
-    ends_s, low = inf, (~done & done + 1).bit_length() - 1
-    for at in range(low, len(todo)):
-        if todo[at].began_s > ends_s:
-            return
-        if not done >> at & 1:
-            ends_s = min(ends_s, todo[at].ended_s)
-            if not twins[at] & ~done:
-                yield at
-
-
-class _Span(NamedTuple):
-    """When a register surely held a value.
-
-    From the first end of a call about it to the last beginning of one; where all of
-    them overlap that is no time at all.
-    """
-
-    first_end: Call
-    last_begin: Call
-
-    @property
-    def from_s(self) -> float:
-        return self.first_end.ended_s
-
-    @property
-    def to_s(self) -> float:
-        return self.last_begin.began_s
-
-
-_begin_of, _end_of = attrgetter("began_s"), attrgetter("ended_s")
-
-
-class Register(NamedTuple):
-    """One value: ``read()`` returns it, ``write(value)`` replaces it.
-
-    Parameters
-    ----------
-    first : object
-        What it is before anybody writes.
-    read, write : str
-        What the verbs are called.
-    """
-
-    first: Hashable = None
-    read: str = "read"
-    write: str = "write"
-
-    def unexplained(self, calls: list[Call]) -> list[Call]:
-        """Return calls that no order explains; a few that show it.
-
-        Where no value is written twice there is no need to search. From the first end
-        to the last beginning of the calls about a value, the register held it: no two
-        such spans can overlap, and no other value can have come and gone inside one.
-        """
-        written = [one.args[-1] for one in calls if one.verb == self.write]
-        if len({self.first, *written}) <= len(written):
-            searched = Model(self.first, self._step, [self.read])
-            return searched.unexplained(self._that_matter(calls))
-        parts: dict[Any, list[Call]] = {
-            self.first: [Call(0, self.write, (self.first,), -inf, -inf, "ok")]
-        }
-        for one in self._that_matter(calls):
-            value = one.args[-1] if one.verb == self.write else one.result
-            parts.setdefault(value, []).append(one)
-        held, brief = list[_Span](), list[_Span]()
-        for part in parts.values():
-            writes = [one for one in part if one.verb == self.write]
-            began_s = writes[0].began_s if writes else inf
-            early = [one for one in part if one.ended_s < began_s]
-            if early:
-                return [*writes, early[0]]
-            span = _Span(min(part, key=_end_of), max(part, key=_begin_of))
-            (held if span.from_s < span.to_s else brief).append(span)
-        held.sort(key=lambda one: one.from_s)
-        for span, other in pairwise(held):
-            if other.from_s < span.to_s:
-                return [*span, *other]
-        for span in brief:
-            for other in held:
-                if other.from_s < span.to_s and span.from_s < other.to_s:
-                    return [*other, *span]
-        return []
-
-    def stale(self, calls: list[Call], client: Key, teacher: str) -> list[Call]:
-        """Return a read that is older than what its client knew, after what shows it.
-
-        `client`: whose call it is. `teacher`: the verb from which clients learn; a read
-        teaches what it returned. A value is older if its last write had ended before
-        the one that the client knows began.
-        """
-        gone_s: dict[Any, float] = {}
-        came: dict[Any, Call] = {}
-        for call in sorted(calls, key=_begin_of):
-            if call.verb == self.write:
-                value = call.args[-1]
-                gone_s[value] = max(call.ended_s, gone_s.get(value, -inf))
-                came.setdefault(value, call)
-        newest: dict[Hashable, tuple[Call, Call]] = {}
-        answered = [one for one in calls if one.outcome == "ok"]
-        lessons = deque(
-            sorted((one for one in answered if one.verb == teacher), key=_end_of)
-        )
-        reads = (one for one in answered if one.verb == self.read)
-        for read in sorted(reads, key=_begin_of):
-            while lessons and lessons[0].ended_s < read.began_s:
-                call = lessons.popleft()
-                is_write = call.verb == self.write
-                write = call if is_write else came.get(call.result)
-                mine = newest.get(client(call))
-                if write and (mine is None or mine[0].began_s < write.began_s):
-                    newest[client(call)] = write, call
-            known = newest.get(client(read))
-            if known and gone_s.get(read.result, -inf) < known[0].began_s:
-                older = came.get(read.result)
-                return [*([older] if older else []), *dict.fromkeys(known), read]
-        return []
-
-    def _step(self, value: Any, call: Call) -> tuple[bool, Hashable]:
-        if call.verb == self.write:
-            return True, call.args[-1]
-        return call.verb != self.read or value == call.result, value
-
-    def _that_matter(self, calls: list[Call]) -> list[Call]:
-        """Leave out other verbs, and what may never have been done."""
-        seen = {one.result for one in calls if one.verb == self.read}
-        return [
-            one
-            for one in calls
-            if one.verb in (self.read, self.write)
-            and (one.outcome == "ok" or (one.args and one.args[-1] in seen))
-        ]
-
+__all__ = [
+    "Call", "History", "Model", "Operations", "Register", "Single", "Undecided",
+    "brief", "budget", "converges", "last_write", "linearizable", "monotonic_reads",
+    "read_your_writes", "whole",
+]  # fmt: skip
 
 Claim = Callable[[Any], Verdict]
-"""What judges a run: anything that has a `history`, such as a cluster."""
+"""A property of a run."""
 
-Key = Callable[[Call], Hashable]
+Check = Callable[[list[Call]], tuple[list[Call], bool]]
+"""Takes the calls of one key; returns a counterexample, and whether any call was in a
+position to be one."""
 
 
 def whole(call: Call) -> Hashable:
-    """Return the same key for every call: there is one register."""
+    """Return the same key for every call: the history is about one object."""
     return None
-
-
-def linearizable(single: Single | None = None, key: Key = whole) -> Claim:
-    """Return a claim: all calls of a run could have been made one after the other.
-
-    Parameters
-    ----------
-    single : Register or Model, optional
-        What a single copy would do; a `Register` if not given.
-    key : callable
-        What a call is about; each key is judged alone, which is much faster.
-
-    Examples
-    --------
-    >>> write = Call(0, "write", (1,), 0.0, 1.0, "ok")
-    >>> Register().unexplained([write, Call(1, "read", (), 0.5, 0.9, "ok", 1)])
-    []
-    >>> late = Call(1, "read", (), 2.0, 3.0, "ok", None)
-    >>> print(Register().unexplained([write, late])[-1])
-    0.000 to 1.000  n00.write(1) -> None
-    """
-    known = single or Register()
-    return _each_key("the calls have an order", known.unexplained, key, known)
-
-
-def last_write(register: Register | None = None, key: Key = whole) -> Claim:
-    """Return a claim: no read misses a write that was acknowledged before it.
-
-    In the end every node that is alive is asked once more.
-    """
-    known = register or Register()
-    judge = _each_key(
-        "no acknowledged write is lost",
-        lambda calls: known.stale(calls, whole, known.write),
-        key,
-        known,
-    )
-
-    def claim(run: Any) -> Verdict:
-        about = dict.fromkeys(
-            one.args[:-1] for one in run.history if one.verb == known.write
-        )
-        nodes = [number for number, one in enumerate(run) if one.state == "alive"]
-        run.call_many(
-            [(node, known.read, args) for args in about for node in nodes],
-            return_errors=True,
-        )
-        return judge(run)
-
-    return _about(known, claim)
 
 
 def _client_of(call: Call) -> Hashable:
     return call.node
 
 
+def linearizable(single: Single | None = None, key: Key = whole) -> Claim:
+    """Return the property that the history is linearizable.
+
+    Every operation must appear to take effect at one instant between its invocation
+    and its completion, with the result that a single copy would give.
+
+    Parameters
+    ----------
+    single : Register or Model, optional
+        What a single copy would do; ``Register()`` by default.
+    key : callable
+        Maps a call to the object it is about. Each key is checked separately.
+
+    Examples
+    --------
+    >>> from types import SimpleNamespace
+    >>> write = Call(0, "write", (1,), 0.0, 1.0, "ok")
+    >>> stale = Call(1, "read", (), 2.0, 3.0, "ok", 0)
+    >>> linearizable(Register(0))(SimpleNamespace(history=[write, stale])).outcome
+    'fails'
+    """
+    model = _model("linearizable", single, key)
+    return _each_key(
+        "the history is linearizable",
+        lambda calls: (model.unexplained(calls), _observes(model, calls)),
+        key,
+        model,
+        "No read succeeded.",
+    )
+
+
+def _observes(model: Single, calls: list[Call]) -> bool:
+    """Return whether any of the calls revealed something about the state."""
+    done = [one for one in calls if one.outcome == "ok"]
+    if isinstance(model, Register):
+        return any(
+            one.verb == model.read or (one.verb == model.cas and one.result is not None)
+            for one in done
+        )
+    reads = model.reads if isinstance(model, Model) else frozenset()
+    succeeded = {one.verb for one in done}
+    refused = {one.verb for one in calls} - succeeded
+    if refused & reads:
+        return bool(succeeded & reads)
+    return any(one.result is not None or not refused or one.verb in reads for one in done)
+
+
+def last_write(register: Register | None = None, key: Key = whole) -> Claim:
+    """Return the property that no read misses a write acknowledged before it began.
+
+    On a running cluster it first reads every written key once more from each live
+    node. The parameters are those of `linearizable`.
+    """
+    known = _register("last_write", register, key)
+    judge = _each_key(
+        "no acknowledged write is lost",
+        lambda calls: known.stale_reads(calls, whole, known.write),
+        key,
+        known,
+        "No read succeeded after an acknowledged write.",
+    )
+
+    def claim(run: Any) -> Verdict:
+        is_answered = not hasattr(run, "call_many") or _read_back(run, known)
+        verdict = judge(run)
+        if verdict and not is_answered:
+            detail = "The final reads were not answered."
+            return replace(verdict, exact=0, total=0, detail=detail)
+        return verdict
+
+    return _about(known, claim)
+
+
+def _read_back(run: Any, register: Register) -> bool:
+    """Read each written key from every live node; return whether all were read."""
+    cut = {register.write: -1, register.cas: -2}
+    written = (one.args[: cut[one.verb]] for one in run.history if one.verb in cut)
+    keys = list({frozen(args): args for args in written}.values())
+    nodes = [number for number, one in enumerate(run) if one.state == "alive"]
+    reads = [(node, register.read, args) for args in keys for node in nodes]
+    try:
+        results = run.call_many(reads, return_errors=True)
+    except RequestTimeout:
+        return False
+    pairs = zip(reads, results, strict=True)
+    read = {frozen(call[2]) for call, one in pairs if not isinstance(one, Exception)}
+    return len(read) == len(keys)
+
+
 def read_your_writes(
     register: Register | None = None, key: Key = whole, client: Key = _client_of
 ) -> Claim:
-    """Return a claim: no client reads what its own writes have replaced.
+    """Return the property that no client reads a value that it has overwritten.
 
-    `client`: whose call it is; each node has a client of its own if not given.
+    `client` maps a call to its client; by default each node has one client. The other
+    parameters are those of `linearizable`.
     """
-    known = register or Register()
+    known = _register("read_your_writes", register, key, client)
     return _each_key(
         "clients read their own writes",
-        lambda calls: known.stale(calls, client, known.write),
+        lambda calls: known.stale_reads(calls, client, known.write),
         key,
         known,
+        "No client read successfully after an acknowledged write of its own.",
     )
 
 
 def monotonic_reads(
     register: Register | None = None, key: Key = whole, client: Key = _client_of
 ) -> Claim:
-    """Return a claim: who has read a value never reads an older one.
+    """Return the property that no client reads an older value than it read before.
 
-    `client`: whose call it is; each node has a client of its own if not given.
+    The parameters are those of `read_your_writes`.
     """
-    known = register or Register()
+    known = _register("monotonic_reads", register, key, client)
     return _each_key(
-        "no client reads backwards",
-        lambda calls: known.stale(calls, client, known.read),
+        "reads are monotonic",
+        lambda calls: known.stale_reads(calls, client, known.read),
         key,
         known,
+        "No client made two successful reads in a row.",
     )
 
 
-def _each_key(
-    name: str, unexplained: Callable[[list[Call]], list[Call]], key: Key, single: Single
-) -> Claim:
-    """Return a claim that holds if no key has calls which cannot be explained."""
+def _each_key(name: str, check: Check, key: Key, model: Single, untested: str) -> Claim:
+    """Return a property that fails if any key fails, whatever the others give."""
 
     def claim(run: Any) -> Verdict:
-        parts: dict[Hashable, list[Call]] = {}
-        for call in run.history:
-            if call.outcome != "failed":
-                parts.setdefault(key(call), []).append(call)
-        try:
-            stuck = [one for part in parts.values() if (one := unexplained(part))]
-        except Undecided:
-            return Verdict(name, 0, 0, "Too many calls at once to try every order.")
-        if not stuck:
-            return Verdict(name, len(parts), len(parts))
-        fewest = min(stuck, key=len)
-        calls = "; ".join(dict.fromkeys(map(str, fewest)))
-        detail = f"Nothing explains these together: {calls}"
-        right = len(parts) - len(stuck)
-        at_s = max((one.ended_s for one in fewest if one.outcome == "ok"), default=inf)
-        return Verdict(name, right, len(parts), detail, {"calls": fewest, "at_s": at_s})
+        calls = list(run.history)
+        evidence: dict[str, Any] = {"operations": Operations.of(calls)}
+        if gap := getattr(run.history, "incomplete", ""):
+            detail = f"The history is incomplete: {gap}. Use a shorter run."
+            return Verdict(name, 0, 0, detail, evidence)
+        parts = _by_key(calls, key, model)
+        witnesses, undecided, is_tested = [], [], False
+        for part in parts:
+            try:
+                witness, could_fail = check(part)
+            except Undecided as error:
+                undecided.append(str(error))
+                continue
+            is_tested |= could_fail
+            if witness:
+                witnesses.append(witness)
+        if witnesses:
+            shortest = min(witnesses, key=len)
+            ends_s = (one.ended_s for one in shortest if one.outcome == "ok")
+            evidence |= {"calls": shortest, "at_s": max(ends_s, default=inf)}
+            detail = f"Counterexample: {'; '.join(dict.fromkeys(map(str, shortest)))}"
+            right = len(parts) - len(witnesses) - len(undecided)
+            return Verdict(name, right, len(parts), detail, evidence)
+        if undecided or not is_tested:
+            return Verdict(name, 0, 0, next(iter(undecided), untested), evidence)
+        return Verdict(name, len(parts), len(parts), "", evidence)
 
-    return _about(single, claim)
+    return _about(model, claim)
 
 
-def _about(single: Single, claim: Claim) -> Claim:
-    """Note on a claim the `verbs` that a protocol must have for it."""
-    if isinstance(single, Register):
-        vars(claim)["verbs"] = single.read, single.write
+def _by_key(calls: list[Call], key: Key, model: Single) -> list[list[Call]]:
+    """Split a history by key; a call that a register does not model concerns all."""
+    if not isinstance(model, (Register, Model)):
+        calls = [one for one in calls if one.outcome != "failed"]
+    if key is whole:
+        return [calls]
+    parts: dict[Hashable, list[Call]] = {}
+    shared: list[Call] = []
+    for call in calls:
+        if isinstance(model, Register) and call.verb not in model[1:4]:
+            for part in (shared, *parts.values()):
+                part.append(call)
+        elif (name := frozen(key(call))) in parts:
+            parts[name].append(call)
+        else:
+            parts[name] = [*shared, call]
+    return list(parts.values())
+
+
+def _about(model: Single, claim: Claim) -> Claim:
+    """Record on a property which methods a protocol must have for it."""
+    if isinstance(model, Register):
+        vars(claim)["verbs"] = model.read, model.write
     return claim
 
 
-def converges(look: Callable[[Any], Any]) -> Claim:
-    """Return a claim: in the end all nodes that are alive show the same.
+def _require(is_right: bool, wanted: str, given: Any) -> None:
+    if not is_right:
+        reason = f"{wanted}, not {core.brief(given)}"
+        raise LabError(reason)
 
-    `look`: what to look at, such as ``lambda node: node.read()``.
+
+def _model(name: str, given: Any, *functions: Any) -> Single:
+    model = Register() if given is None else given
+    is_model = hasattr(model, "unexplained") and not isinstance(model, type)
+    _require(is_model, f"{name} takes a model such as Register(0)", given)
+    if isinstance(model, Model):
+        _require(callable(model.step), "step must be a function(state, call)", model.step)
+    if isinstance(model, Register):
+        names = model[1:4]
+        are_names = all(isinstance(one, str) for one in names) and len(set(names)) == 3
+        _require(are_names, "read, write and cas must be three method names", names)
+    for one in functions:
+        wanted = "key and client must be functions such as lambda call: call.args[0]"
+        _require(callable(one), wanted, one)
+    return model
+
+
+def _register(name: str, given: Any, *functions: Any) -> Register:
+    model = _model(name, given, *functions)
+    _require(isinstance(model, Register), f"{name} takes a Register", given)
+    assert isinstance(model, Register)
+    return model
+
+
+def converges(look: Callable[[Any], Any]) -> Claim:
+    """Return the property that all live nodes agree at the end.
+
+    `look` maps a node to the value to compare, such as ``lambda node: node.read()``.
     """
+    wanted = "converges takes a function such as lambda node: node.read()"
+    _require(callable(look), wanted, look)
 
     def claim(run: Any) -> Verdict:
-        seen = [(one.name, look(one)) for one in run.alive]
+        seen = {one.name: look(one) for one in run.alive}
         name = "all nodes agree in the end"
-        other = next((one for one in seen if one[1] != seen[0][1]), None)
-        alike = sum(one[1] == seen[0][1] for one in seen)
-        if other is None:
-            return Verdict(name, alike, len(seen))
-        detail = f"{seen[0][0]} has {seen[0][1]!r}, and {other[0]} has {other[1]!r}."
-        return Verdict(name, alike, len(seen), detail, dict(seen))
+        if not seen:
+            return Verdict(name, 0, 0, "No node is alive.")
+        first, *_ = seen
+        expected = frozen(seen[first])
+        others = [node for node, value in seen.items() if frozen(value) != expected]
+        if not others:
+            return Verdict(name, len(seen), len(seen))
+        detail = (
+            f"{first} has {shown(seen[first])}, and {others[0]} has "
+            f"{shown(seen[others[0]])}."
+        )
+        return Verdict(name, len(seen) - len(others), len(seen), detail, seen)
 
     return claim
 
@@ -402,35 +287,43 @@ def converges(look: Callable[[Any], Any]) -> Claim:
 def budget(
     messages: float = inf, payload_bytes: float = inf, call_s: float = inf
 ) -> Claim:
-    """Return a claim: calls cost no more than this.
+    """Return the property that successful calls stay within a budget.
 
     Parameters
     ----------
     messages, payload_bytes : float
-        What all nodes send for a call, on average.
+        Maximum traffic of all nodes together, averaged over the successful calls.
     call_s : float
-        How long the slowest answer may take.
+        Maximum latency of a successful call.
     """
+    limits = messages, payload_bytes, call_s
+    for limit in limits:
+        is_limit = isinstance(limit, Real) and limit >= 0
+        _require(is_limit, "the limits of a budget are numbers of at least 0", limit)
+    if min(limits) == inf:
+        reason = "a budget without limits cannot fail: give one, such as messages=10"
+        raise LabError(reason)
 
     def claim(run: Any) -> Verdict:
         calls = [one for one in run.history if one.outcome == "ok"]
-        name = "calls keep to their budget"
+        name = "calls stay within their budget"
+        evidence = {"operations": Operations.of(run.history)}
         if not calls:
-            return Verdict(name, 0, 0)
+            return Verdict(name, 0, 0, "No call succeeded.", evidence)
         sent = run.counters.sent.values()
         slowest = max(calls, key=lambda one: one.ended_s - one.began_s)
         costs = {
-            "messages a call": (sum(one.messages for one in sent), messages),
-            "bytes a call": (sum(one.payload_bytes for one in sent), payload_bytes),
+            "messages": (sum(one.messages for one in sent), messages),
+            "bytes": (sum(one.payload_bytes for one in sent), payload_bytes),
         }
-        said = [
-            f"{cost / len(calls):,.1f} {what}, and {most:,g} are allowed."
-            for what, (cost, most) in costs.items()
-            if cost > most * len(calls)
+        excess = [
+            f"{cost / len(calls):,.1f} {unit} per call, but the limit is {limit:,g}."
+            for unit, (cost, limit) in costs.items()
+            if cost > limit * len(calls)
         ]
         if slowest.ended_s - slowest.began_s > call_s:
-            said.append(f"This took more than {call_s:g} s: {slowest}")
-        return Verdict(name, 3 - len(said), 3, " ".join(said))
+            excess.append(f"This call took more than {call_s:g} s: {slowest}")
+        return Verdict(name, 3 - len(excess), 3, " ".join(excess), evidence)
 
     return claim
 
@@ -438,4 +331,4 @@ def budget(
 MAKERS: tuple[object, ...] = (
     linearizable, last_write, read_your_writes, monotonic_reads, converges, budget,
 )  # fmt: skip
-"""These return a claim, and are none themselves."""
+"""Functions that return a property, and are not properties themselves."""

@@ -78,7 +78,7 @@ def frozen(value: Any) -> Hashable:
 
 
 def _frozen_object(value: Any) -> Hashable:
-    kind = type(value)
+    kind: Any = type(value)
     if isinstance(value, (bytearray, memoryview)):
         return bytes(value)
     if kind.__eq__ is object.__eq__ and not (

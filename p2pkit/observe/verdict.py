@@ -1,37 +1,43 @@
-"""Verdicts: what an oracle found, as a yes or no with its evidence."""
+"""Verdicts: whether a property holds, fails or is inconclusive, with the evidence."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Literal
+
+Outcome = Literal["holds", "fails", "inconclusive"]
+
+_LABELS = {"holds": "yes", "fails": "NO", "inconclusive": "INCONCLUSIVE"}
 
 
 @dataclass(frozen=True)
 class Verdict:
-    """The answer of an oracle; true when there were cases and every one was right.
+    """The result of a check; true only if there were cases and all were right.
 
-    Where nothing was examined nothing is shown, so that is false: an overlay whose
-    nodes are all dead must not pass.
+    A check that examined no case, or could not decide, is inconclusive and false: an
+    overlay whose nodes are all dead must not pass.
 
     Parameters
     ----------
     claim : str
-        What was examined, such as ``lookups return the exact 8 closest nodes``.
+        The property, such as ``lookups return the exact 8 closest nodes``.
     exact, total : int
-        Cases that were right, and all that were examined.
+        Cases that were right, and all cases that were examined.
     detail : str
-        What went wrong first, or what was measured, as a sentence; may be empty.
+        The first violation, a measurement, or why nothing was decided; may be empty.
     evidence : mapping
-        The first counter-example, for a program to look into; may be empty.
+        The first counterexample, for use by programs; may be empty.
 
     Examples
     --------
     >>> verdict = Verdict("tables are full", 9, 10, "n03 lacks a contact.")
-    >>> bool(verdict), verdict.share
-    (False, 0.9)
+    >>> bool(verdict), verdict.outcome, verdict.share
+    (False, 'fails', 0.9)
     >>> verdict
     NO: tables are full (9 of 10). n03 lacks a contact.
+    >>> Verdict("tables are full", 0, 0)
+    INCONCLUSIVE: tables are full (0 of 0). Nothing was examined.
     """
 
     claim: str
@@ -42,14 +48,23 @@ class Verdict:
 
     @property
     def share(self) -> float:
-        """Share of the cases that were right, 0 to 1; 0 where none were examined."""
+        """Fraction of the cases that were right; 0 if none was examined."""
         return self.exact / self.total if self.total else 0.0
 
+    @property
+    def outcome(self) -> Outcome:
+        """One of ``holds``, ``fails`` and ``inconclusive``."""
+        return "holds" if self else "fails" if self.total else "inconclusive"
+
     def __bool__(self) -> bool:
-        return 0 < self.total == self.exact
+        return bool(0 < self.total == self.exact)
 
     def __repr__(self) -> str:
-        answer = "yes" if self else "NO"
+        operations = self.evidence.get("operations")
+        return self.line() + (f"\nOperations: {operations}" if operations else "")
+
+    def line(self) -> str:
+        """Return the outcome, the property and the detail, without operation counts."""
         detail = self.detail or ("" if self.total else "Nothing was examined.")
         count = f"({self.exact:,} of {self.total:,})"
-        return f"{answer}: {self.claim} {count}. {detail}".rstrip()
+        return f"{_LABELS[self.outcome]}: {self.claim} {count}. {detail}".rstrip()

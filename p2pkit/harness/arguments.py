@@ -1,0 +1,107 @@
+"""Validation of a trial's arguments, so that a mistake cannot pass for a test."""
+
+from __future__ import annotations
+
+import inspect
+import warnings
+from collections.abc import Callable, Iterable, Mapping
+from math import inf
+from numbers import Integral, Real
+from typing import Any
+
+from p2pkit.cluster.nemesis import Step
+from p2pkit.cluster.run import require_verb
+from p2pkit.core import LabError, brief
+from p2pkit.harness.judging import Claim
+from p2pkit.observe.history import MAKERS
+
+
+def require(is_right: bool, wanted: str, given: Any) -> None:
+    """Raise a `LabError` that says what is wanted and what was given."""
+    if not is_right:
+        reason = f"{wanted}, not {brief(given)}"
+        raise LabError(reason)
+
+
+def is_integer(value: Any) -> bool:
+    """Return whether a value is an integer other than True and False."""
+    return isinstance(value, Integral) and not isinstance(value, bool)
+
+
+def require_counts(**counts: Any) -> None:
+    """Require integers of at least 1."""
+    for name, one in counts.items():
+        require(is_integer(one) and one >= 1, f"{name} must be an integer above 0", one)
+
+
+def require_positive(**numbers: Any) -> None:
+    """Require finite numbers above 0."""
+    for name, one in numbers.items():
+        is_right = isinstance(one, Real) and 0 < float(one) < inf
+        require(is_right, f"{name} must be a finite number above 0", one)
+
+
+def require_protocol(protocol: Any, verbs: Iterable[str], claims: Iterable[Claim]) -> None:
+    """Require a class with the methods that the workload and the properties use."""
+    require(isinstance(protocol, type), "protocol must be a class", protocol)
+    for verb in (*verbs, *(x for one in claims for x in getattr(one, "verbs", ()))):
+        require(isinstance(verb, str), "the keys of calls must be method names", verb)
+        require_verb(protocol, verb)
+
+
+def require_workload(calls: Any) -> None:
+    """Require a mapping of methods to argument generators, or a client function."""
+    wanted = 'a trial needs calls such as {"read": None}, or a generator function of rng'
+    if not isinstance(calls, Mapping):
+        require(_takes_one(calls), wanted, calls)
+        return
+    require(bool(calls), wanted, calls)
+    for verb, draw in calls.items():
+        wanted = f"the arguments of {verb} must be None, or drawn by a function of rng"
+        require(draw is None or _takes_one(draw), wanted, draw)
+
+
+def properties(name: str, given: Any) -> tuple[Claim, ...]:
+    """Return one property, or several, as a tuple."""
+    is_many = isinstance(given, Iterable) and not isinstance(given, (str, Mapping))
+    found = tuple(given) if is_many else (given,)
+    for claim in found:
+        if any(claim is one for one in MAKERS):
+            reason = f"{claim.__name__} makes a property: write {claim.__name__}(...)"
+            raise LabError(reason)
+        require(_takes_one(claim), f"{name} must be functions of the cluster", claim)
+    return found
+
+
+def planned_steps(plan: Any, ends_s: float) -> tuple[Step, ...]:
+    """Check the form and time of each step; the cluster checks the rest."""
+    wanted = 'plan must be a list of steps such as Step(1.0, "kill", (2,))'
+    require(isinstance(plan, Iterable), wanted, plan)
+    steps = tuple(plan)
+    for step in steps:
+        is_step = isinstance(step, Step) and isinstance(step.args, (tuple, list))
+        require(is_step and isinstance(step.at_s, Real), wanted, step)
+        if step.at_s > ends_s:  # it happens only if a property lets more time pass
+            reason = f"the run is over at {ends_s:g} s, before {step!r}: raise lasts_s"
+            warnings.warn(reason, stacklevel=3)
+    return steps
+
+
+def seed_list(seeds: Any) -> list[int]:
+    """Return the distinct seeds that a count, or an iterable of seeds, stands for."""
+    found = range(seeds) if is_integer(seeds) else seeds
+    found = list(found) if isinstance(found, Iterable) else []
+    wanted = "seeds must be a count of at least 1, or integers such as range(100, 200)"
+    require(bool(found) and all(map(is_integer, found)), wanted, seeds)
+    return list(dict.fromkeys(map(int, found)))
+
+
+def _takes_one(function: Callable[..., Any]) -> bool:
+    """Return whether something can be called with one positional argument."""
+    try:
+        inspect.signature(function).bind(None)
+    except TypeError:
+        return False
+    except ValueError:  # a built-in function without a signature
+        pass
+    return True

@@ -1,0 +1,93 @@
+"""Closed-loop clients: each waits for a result before it makes its next call."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator
+from concurrent.futures import Future
+from functools import partial
+from itertools import count
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from p2pkit.cluster import Cluster
+from p2pkit.cluster.nemesis import Step
+from p2pkit.core import LabError, P2PError, Rng, brief
+from p2pkit.observe.calls import Call
+from p2pkit.observe.values import copied
+
+if TYPE_CHECKING:
+    from p2pkit.harness.trial import Trial
+
+Client = Callable[[Rng], Generator[Any, Call, None]]
+"""A generator function that yields a method name, or a tuple of the name and its
+arguments, and is sent the completed `Call`."""
+
+
+class WaitingClient:
+    """Runs the generator of one node's client.
+
+    `steps` records its calls, so that a run can be replayed without the generator.
+    `error` is what the generator raised, or what was wrong with a call that it yielded.
+    """
+
+    def __init__(
+        self, trial: Trial, cluster: Cluster, node: int, client: Client, rng: Rng
+    ) -> None:
+        script = client(rng)
+        if not isinstance(script, Generator):
+            reason = (
+                f"the client returned {brief(script)}: it must be a generator function "
+                'that yields calls, such as yield "write", 5'
+            )
+            raise LabError(reason)
+        self.trial, self.run, self.node = trial, cluster.run, node
+        self.script, self.rng, self.steps = script, rng, list[Step]()
+        self.error: Exception | None = None
+        self._began_s, self._turns = cluster.now(), count()
+        self._turn = next(self._turns)
+        self._soon(partial(next, script))
+
+    def _soon(self, ask: Callable[[], Any]) -> None:
+        """Make the next call after a random think time."""
+        wait_s = self.rng.expovariate(self.trial.rate_hz / self.trial.nodes)
+        at_s = round(self.run.carrier.now() - self._began_s + wait_s, 6)
+        if at_s < self.trial.lasts_s:
+            call = partial(self._ask, at_s, ask)
+            self.run.carrier.call_at(self._began_s + at_s, call)
+
+    def _ask(self, at_s: float, ask: Callable[[], Any]) -> None:
+        try:
+            wanted = copied(ask())
+            parts = wanted if isinstance(wanted, (tuple, list)) else (wanted,)
+            step = Step(at_s, "call", (self.node, *parts))
+            step.require(self.run)
+        except StopIteration:
+            return
+        except Exception as error:  # noqa: BLE001  # on sockets this is another thread
+            self.error = error
+            return
+        self.steps.append(step)
+        verb, *args = parts
+        call = Call(self.node, verb, tuple(args), self.run.carrier.now())
+        self._turn = turn = next(self._turns)
+        try:
+            answer = self.run.call(self.node, verb, tuple(args), {})
+        except P2PError as error:
+            refused = msgspec.structs.replace(call, outcome="failed", result=str(error))
+            self._soon(partial(self.script.send, refused))
+            return
+        answer.add_done_callback(partial(self._on_end, turn, call))
+        late_s = self.run.carrier.now() + self.trial.patience_s
+        self.run.carrier.call_at(late_s, partial(self._on_late, turn, call))
+
+    def _on_end(self, turn: int, call: Call, answer: Future[Any]) -> None:
+        if turn == self._turn:
+            self._turn = next(self._turns)
+            now_s = self.run.carrier.now()
+            self._soon(partial(self.script.send, call.ended(now_s, answer)))
+
+    def _on_late(self, turn: int, call: Call) -> None:
+        if turn == self._turn:
+            self._turn = next(self._turns)
+            self._soon(partial(self.script.send, call))

@@ -1,0 +1,159 @@
+"""Judging a run: turn what properties return or raise into verdicts."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from inspect import iscoroutine
+from typing import Any
+
+from p2pkit.cluster import Cluster
+from p2pkit.core import Crashed, LabError, P2PError, brief
+from p2pkit.harness import verdict as scenarios
+from p2pkit.observe.calls import Call
+from p2pkit.observe.verdict import Verdict
+
+Claim = Callable[[Any], Verdict | bool | None]
+"""A property: takes the `Cluster`, and returns a `Verdict` or a bool, or asserts."""
+
+NO_STORM = "no message storm or timer loop"
+ANSWERS = "the system answers its clients"
+
+MIN_ATTEMPTS = 10
+"""Calls of one method, none successful, from which that is not put down to chance."""
+
+SAMPLE_S = 0.05
+"""Time between two checks of the invariants on real sockets."""
+
+Attempts = Counter[tuple[str, str]]
+"""Numbers of calls, by method and outcome."""
+
+
+def judge(claim: Claim, cluster: Cluster) -> Verdict:
+    """Evaluate a property; a failed assertion or a `P2PError` means that it fails.
+
+    Raises `LabError` if it returns something that is not clearly true or false.
+    """
+    function = getattr(claim, "func", claim)  # of a partial
+    name = getattr(function, "__name__", "property").replace("_", " ").strip()
+    try:
+        found: Any = claim(cluster)
+    except (AssertionError, P2PError) as error:
+        return Verdict(name, 0, 1, str(error))
+    if isinstance(found, Verdict):
+        return found
+    if found is None or found is cluster:  # `wait_until` returns the cluster
+        return Verdict(name, 1, 1)
+    if isinstance(found, scenarios.Verdict):
+        found = found.passed
+    elif isinstance(found, scenarios.Finding):
+        found = found.holds
+    elif getattr(found, "shape", None) == ():  # a NumPy scalar
+        found = found.item()
+    if isinstance(found, bool):
+        return Verdict(name, int(found), 1)
+    reason = (
+        f"the property {name!r} returned {brief(found)}, which is not True, False or "
+        f"a Verdict: {_remedy(found)}"
+    )
+    if iscoroutine(found):
+        found.close()
+    raise LabError(reason)
+
+
+def _remedy(found: Any) -> str:
+    if iscoroutine(found):
+        return "define it with def, not async def"
+    if callable(found):
+        return "call that function with the cluster, or list it as a property itself"
+    if isinstance(found, Iterable) and not isinstance(found, (str, bytes)):
+        return "return all(...) of several results, or use assert with a message"
+    return "return a comparison, or use assert"
+
+
+def no_crash(cluster: Cluster) -> Verdict:
+    """Return whether every node ran without an unhandled exception."""
+    claim = "no node crashes"
+    for one in cluster.trace:
+        if isinstance(one.event, Crashed):
+            evidence = {"where": one.event.where, "at_s": one.at_s}
+            return Verdict(claim, 0, 1, one.event.sentence(one.node), evidence)
+    return Verdict(claim, 1, 1)
+
+
+def attempts_of(history: Iterable[Call]) -> Attempts:
+    """Count calls by method and outcome."""
+    return Counter([(one.verb, one.outcome) for one in history])
+
+
+def never_succeeds(attempts: Attempts) -> str:
+    """Describe a method that was called often and never succeeded; else return ""."""
+    for verb in sorted({verb for verb, _ in attempts}):
+        failed, unknown = attempts[verb, "failed"], attempts[verb, "unknown"]
+        if not attempts[verb, "ok"] and failed + unknown >= MIN_ATTEMPTS:
+            return (
+                f"No call of {verb} succeeded: {failed:,} failed, and {unknown:,} have "
+                "an unknown outcome."
+            )
+    return ""
+
+
+def unanswered(history: Sequence[Call]) -> list[Verdict]:
+    """Return an inconclusive verdict if the run holds only because calls got nowhere."""
+    attempts = attempts_of(history)
+    detail = never_succeeds(attempts)
+    if not detail and all(outcome != "ok" for _, outcome in attempts):
+        detail = "No call succeeded." if any(x.reached_node for x in history) else ""
+    return [Verdict(ANSWERS, 0, 0, detail)] if detail else []
+
+
+class Invariants:
+    """Checks properties throughout a run; the first violation of each is kept.
+
+    In virtual time it checks after every event. On real sockets `advance` samples.
+    """
+
+    def __init__(self, claims: Sequence[Claim], cluster: Cluster) -> None:
+        self._claims, self._cluster = claims, cluster
+        self._verdicts: dict[int, Verdict] = {}
+        self._is_sampled, self._checks = not cluster.run.is_virtual, 0
+        if claims and not self._is_sampled:
+            carrier: Any = cluster.run.carrier
+            carrier.look(self._check)
+
+    def advance(self, seconds: float) -> None:
+        """Let time pass while checking."""
+        cluster = self._cluster
+        if not (self._claims and self._is_sampled):
+            cluster.advance(seconds)
+            return
+        until_s = cluster.now() + seconds
+        while (left_s := until_s - cluster.now()) > 0:
+            self._check()
+            cluster.advance(min(SAMPLE_S, left_s))
+
+    def verdicts(self) -> list[Verdict]:
+        """Check once more, and return the verdict of each property."""
+        self._check()
+        found = list(self._verdicts.values())
+        if not self._is_sampled:
+            return found
+        detail = f"Sampled {self._checks} times; a brief violation can go unseen."
+        evidence = {"samples": self._checks}
+        return [replace(x, detail=detail, evidence=evidence) if x else x for x in found]
+
+    def _check(self) -> None:
+        self._checks += 1
+        for at, claim in enumerate(self._claims):
+            before = self._verdicts.get(at)
+            if before is not None and before.outcome == "fails":
+                continue
+            found = judge(claim, self._cluster)
+            if found.outcome == "fails":
+                at_s = self._cluster.now()
+                detail = f"At {at_s:.3f} s: {found.detail or 'the property is false.'}"
+                evidence = {**found.evidence, "at_s": at_s}
+                self._verdicts[at] = replace(found, detail=detail, evidence=evidence)
+            elif not before:
+                self._verdicts[at] = found

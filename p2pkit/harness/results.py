@@ -1,0 +1,275 @@
+"""Results of trials: the inputs of one run, its outcome, and the outcome of many."""
+
+from __future__ import annotations
+
+from ast import literal_eval
+from collections.abc import Iterable, Iterator
+from math import inf
+from statistics import fmean, median
+from typing import NamedTuple
+
+import msgspec
+
+from p2pkit.cluster.nemesis import Step
+from p2pkit.core import Address, Counters, Finished, LabError, Tally, format_address
+from p2pkit.harness.fates import Book, Odd
+from p2pkit.harness.judging import NO_STORM
+from p2pkit.observe import Snapshot, Trace
+from p2pkit.observe.calls import Call, Operations
+from p2pkit.observe.frames import Flight
+from p2pkit.observe.verdict import Outcome, Verdict
+
+NEAR = 0.1
+"""Relative difference up to which virtual time and real sockets count as agreeing."""
+
+
+class Case(msgspec.Struct, frozen=True):
+    """All inputs of a run, from which it can be replayed.
+
+    Parameters
+    ----------
+    seed, nodes : int
+        The random seed and the number of nodes.
+    steps : tuple of Step
+        The calls and injected faults.
+    luck : int
+        A second seed, for the delay and loss of each message.
+    usual_s : float, optional
+        The delay of every message that is not in `odd`; random if not given.
+    odd : tuple of Odd
+        Messages that have another delay, or are lost.
+    """
+
+    seed: int
+    nodes: int
+    steps: tuple[Step, ...]
+    luck: int = 0
+    usual_s: float | None = None
+    odd: tuple[Odd, ...] = ()
+
+    def text(self) -> str:
+        """Return the case as a Python literal, for `read`."""
+        steps = [
+            (s.at_s, s.do, s.args, *([s.lasts_s] if s.lasts_s < inf else []))
+            for s in self.steps
+        ]
+        return repr((self.seed, self.nodes, steps, self.luck, self.usual_s, self.odd))
+
+    @classmethod
+    def read(cls, text: str) -> Case:
+        """Parse what `text` returned; raise `LabError` if that is not possible."""
+        try:
+            seed, nodes, steps, *rest = literal_eval(text)
+            return cls(seed, nodes, tuple(Step(*one) for one in steps), *rest)
+        except (SyntaxError, TypeError, ValueError) as error:
+            reason = (
+                f"cannot parse the case {text!s:.80} ({error}): the arguments of its "
+                "calls must be Python literals; otherwise replay with trial.play(seed)"
+            )
+            raise LabError(reason) from None
+
+
+class Played(NamedTuple):
+    """The result of one run.
+
+    Parameters
+    ----------
+    case : Case
+        The inputs of the run.
+    history : tuple of Call
+        The operations, on the same clock as the steps.
+    trace : Trace
+        The events that nodes emitted.
+    verdicts : tuple of Verdict
+        One for each property, after one that says whether a node crashed.
+    book : Book
+        The delay or loss of each message.
+    names : dict of Address to str
+        The name of the node at each address.
+    counters : Counters
+        The traffic of all nodes.
+    flights : tuple of Flight
+        The messages, if the run was watched.
+    overlay : Snapshot, optional
+        The overlay at the end, if the run was watched.
+    """
+
+    case: Case
+    history: tuple[Call, ...]
+    trace: Trace
+    verdicts: tuple[Verdict, ...]
+    book: Book
+    names: dict[Address, str]
+    counters: Counters
+    flights: tuple[Flight, ...] = ()
+    overlay: Snapshot | None = None
+
+    @property
+    def wrong(self) -> list[Verdict]:
+        """The verdicts of the properties that fail."""
+        return [one for one in self.verdicts if one.total and not one]
+
+    @property
+    def undecided(self) -> list[Verdict]:
+        """The verdicts that are inconclusive."""
+        return [one for one in self.verdicts if not one.total]
+
+    @property
+    def holds(self) -> bool:
+        """Whether every property holds; false for an inconclusive run."""
+        return all(self.verdicts)
+
+    @property
+    def outcome(self) -> Outcome:
+        """``fails`` if any property fails, else ``inconclusive`` or ``holds``."""
+        return "holds" if self.holds else "fails" if self.wrong else "inconclusive"
+
+    @property
+    def is_storm(self) -> bool:
+        """Whether the run was stopped because it exceeded its event limit."""
+        return any(one.claim == NO_STORM for one in self.verdicts)
+
+    @property
+    def operations(self) -> Operations:
+        """The number of operations that were ok, failed and unknown."""
+        return Operations.of(self.history)
+
+    @property
+    def broke_s(self) -> float | None:
+        """When a property first failed, on the cluster's clock, if that is known."""
+        times_s = [one.evidence.get("at_s", inf) for one in self.wrong]
+        return min((one for one in times_s if one < inf), default=None)
+
+    def told(self) -> str:
+        """Return the steps, and the messages with an unusual delay, as text."""
+        case = self.case
+        steps = [f"{number}. {one}" for number, one in enumerate(case.steps, 1)]
+        lines = [f"Seed {case.seed}, {case.nodes} nodes. Steps:", *steps]
+        if case.usual_s is not None:
+            usual = f"Messages take {case.usual_s:g} s{', except:' if case.odd else '.'}"
+            lines += ["", usual, *map(self._odd, case.odd)]
+        return "\n".join(lines)
+
+    def _odd(self, odd: Odd) -> str:
+        source, to, number, arrive_s, corrupt = odd
+        ways = (self.names.get(one) or format_address(one) for one in (source, to))
+        fate = " and ".join(f"takes {one:.3f} s" for one in arrive_s) or "is lost"
+        flipped = ", with a bit flipped" if corrupt else ""
+        return f"{' to '.join(ways)}, message {number}: {fate}{flipped}"
+
+    def __repr__(self) -> str:
+        counts = f"operations: {self.operations}"
+        lines = [one.line() for one in (*self.wrong, *self.undecided)]
+        if not self.wrong:
+            result = "every property holds" if self.holds else "inconclusive"
+            lines += [one.line() for one in self.verdicts if one and "samples" in one.evidence]
+            return "\n".join([f"seed {self.case.seed}: {result} ({counts})", *lines])
+        calls = map(str, sorted(self.history, key=lambda one: one.began_s))
+        return "\n".join([*lines, "", self.told(), "", f"History ({counts}):", *calls])
+
+
+class Seeds(NamedTuple):
+    """The result of many seeds.
+
+    Parameters
+    ----------
+    planned : int
+        How many seeds were requested.
+    tried : dict
+        For each seed that ran: True if it holds, False if it fails, None if it is
+        inconclusive.
+    operations : Operations
+        The operations of all runs, counted by outcome.
+    reason : str
+        Why the first inconclusive seed is inconclusive.
+    is_interrupted : bool
+        Whether Ctrl-C ended the search.
+    """
+
+    planned: int
+    tried: dict[int, bool | None]
+    operations: Operations = Operations()
+    reason: str = ""
+    is_interrupted: bool = False
+
+    @property
+    def is_cut_short(self) -> bool:
+        """Whether some of the requested seeds did not run."""
+        return len(self.tried) < self.planned
+
+    @property
+    def failed(self) -> list[int]:
+        """The seeds in which a property fails."""
+        return sorted(seed for seed, holds in self.tried.items() if holds is False)
+
+    @property
+    def unknown(self) -> list[int]:
+        """The seeds that are inconclusive."""
+        return sorted(seed for seed, holds in self.tried.items() if holds is None)
+
+    @property
+    def outcome(self) -> Outcome:
+        """``holds`` only if every requested seed ran and holds."""
+        if self.failed:
+            return "fails"
+        return "inconclusive" if self.unknown or self.is_cut_short else "holds"
+
+    def __repr__(self) -> str:
+        failed, unknown = len(self.failed), len(self.unknown)
+        tried = f"{len(self.tried):,} seeds"
+        if self.is_cut_short:
+            tried += f", of {self.planned:,} planned,"
+        counts = f"(operations: {self.operations})"
+        if failed:
+            others = f", {unknown:,} inconclusive" if unknown else ""
+            return f"{failed:,} of {tried} fail{others} {counts}"
+        if unknown:
+            return f"{unknown:,} of {tried} are inconclusive {counts}\n{self.reason}"
+        if self.is_cut_short:
+            return f"inconclusive: {tried} ran without a failure {counts}"
+        return f"all {tried} hold every property {counts}"
+
+
+class Both(NamedTuple):
+    """The same steps in virtual time and on real sockets, side by side."""
+
+    virtual: Played
+    real: Played
+
+    def rows(self) -> Iterator[tuple[str, float, float]]:
+        """Yield each measurement with its value on both backends."""
+        for verb in sorted({one.verb for one in self.virtual.history}):
+            ours, theirs = (_took_ms(one.history, verb) for one in self)
+            yield f"{verb}: answered", len(ours), len(theirs)
+            yield f"{verb}: median ms", median(ours or [inf]), median(theirs or [inf])
+            hops, theirs_hops = (_hops(one.trace, verb) for one in self)
+            if hops and theirs_hops:
+                yield f"{verb}: mean hops", fmean(hops), fmean(theirs_hops)
+        sent, theirs_sent = (one.counters.sent for one in self)
+        for kind in sorted({*sent, *theirs_sent}):
+            counts = (one.get(kind, Tally()).messages for one in (sent, theirs_sent))
+            yield f"{kind}: sent", next(counts), next(counts)
+
+    def __repr__(self) -> str:
+        lines = [f"{'':<24}{'virtual':>10}{'real':>10}"]
+        for name, *both in self.rows():
+            near = max(both) - min(both) <= NEAR * max(both)
+            values = "".join(f"{one:>10,.4g}" for one in both)
+            lines.append(f"{name:<24}{values}{'' if near else '  differs'}")
+        for name, one in zip(self._fields, self, strict=True):
+            lines.append(f"{name}: {one.outcome} (operations: {one.operations})")
+        return "\n".join(lines)
+
+
+def _hops(trace: Trace, verb: str) -> list[int]:
+    """Return the hop count of each operation that reports its steps."""
+    ended = (one.event for one in trace if isinstance(one.event, Finished))
+    told = (one.steps for one in ended if one.verb == verb and one.steps)
+    return [max(step.hop for step in steps) for steps in told]
+
+
+def _took_ms(calls: Iterable[Call], verb: str) -> list[float]:
+    answered = (one for one in calls if (one.verb, one.outcome) == (verb, "ok"))
+    return [1000 * (one.ended_s - one.began_s) for one in answered]
+
+

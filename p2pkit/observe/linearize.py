@@ -1,0 +1,158 @@
+"""The search for a linearization: a sequential order that explains a history.
+
+References
+----------
+M. Herlihy and J. Wing, "Linearizability: a correctness condition for concurrent
+objects", TOPLAS 1990. G. Lowe, "Testing for linearizability", 2017.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from math import inf
+from typing import Any, NamedTuple
+
+from p2pkit.observe.calls import Call
+
+MAX_STATES = 200_000
+"""Maximum number of states that one search visits: a few seconds of work."""
+
+MAX_WITNESS = 9
+"""Maximum number of calls in the counterexample of a search."""
+
+Instant = tuple[float, float]
+"""A timestamp, and the sequence number that breaks ties."""
+
+NEVER: Instant = inf, inf
+
+
+class Undecided(Exception):  # not an error: the verdict is inconclusive
+    """A checker can neither confirm nor refute its property; the message says why."""
+
+
+class Interval(NamedTuple):
+    """When a call may have taken effect; `a` precedes `b` if ``a.end < b.begin``."""
+
+    begin: Instant
+    end: Instant
+    call: Call
+
+
+def intervals(calls: Iterable[Call]) -> list[Interval]:
+    """Return the intervals of the calls that did not fail, in order of invocation.
+
+    Without sequence numbers, a call that took no time precedes the calls listed after
+    it at that time; other calls that touch count as concurrent.
+    """
+    found = []
+    for position, call in enumerate(calls):
+        if call.outcome == "failed":
+            continue
+        began_s, ended_s = call.began_s, call.ended_s
+        begin = began_s, call.began_seq or position
+        if call.outcome != "ok":
+            end = NEVER
+        elif call.began_seq:
+            end = ended_s, call.ended_seq or inf
+        else:
+            end = begin if ended_s == began_s else (ended_s, inf)
+        found.append(Interval(begin, end, call))
+    found.sort(key=lambda one: one.begin)
+    return found
+
+
+class Action(NamedTuple):
+    """What a call does to the state of a model."""
+
+    interval: Interval
+    # Takes a state; returns the next one and its key, or None if the call does not fit
+    apply: Callable[[Any], tuple[Any, Hashable] | None]
+    is_read: bool  # whether it leaves every state unchanged
+    kind: Hashable  # equal for unknown calls that are interchangeable
+
+
+def search(actions: Sequence[Action], first: Any, key: Hashable) -> list[Call]:
+    """Search depth-first for a linearization that starts in the state `first`.
+
+    Returns nothing if there is one, else the call that no order gets past, after the
+    calls just before it. `actions` are in order of invocation; one with an unknown
+    outcome may be placed anywhere after its invocation, or left out.
+
+    Raises `Undecided` after `MAX_STATES` states.
+    """
+    order = _Order(actions)
+    required = order.required
+    # A state reached with fewer unknown calls can do all that one with more can.
+    seen: dict[tuple[int, Hashable], list[int]] = {(0, key): [0]}
+    stack, furthest, states = [(0, order.successors(0, first))], 0, 0
+    while stack:
+        done, successors = stack[-1]
+        if done & required == required:
+            return []
+        for after, state, state_key in successors:
+            completed, unknown = after & required, after & ~required
+            known = seen.setdefault((completed, state_key), [])
+            if known and any(not one & ~unknown for one in known):
+                continue
+            known.append(unknown)
+            stack.append((after, order.successors(after, state)))
+            if completed.bit_count() > furthest.bit_count():
+                furthest = completed
+            states += 1
+            break
+        else:
+            stack.pop()
+        if states > MAX_STATES:
+            reason = (
+                f"The search gave up after {MAX_STATES:,} states: make fewer "
+                "concurrent calls, or split the history with key=."
+            )
+            raise Undecided(reason)
+    left = (one.interval for at, one in enumerate(actions) if not furthest >> at & 1)
+    stuck = min(left, key=lambda one: one.end)
+    before = [one.interval for one in actions if one.interval.begin <= stuck.end]
+    calls = [one.call for one in before if one is not stuck]
+    return [*calls, stuck.call][-MAX_WITNESS:]
+
+
+class _Order:
+    """Decides which actions may come next; sets of actions are bit masks."""
+
+    def __init__(self, actions: Sequence[Action]) -> None:
+        self.actions, self.required = actions, 0
+        # Each unknown action, with the interchangeable one before it as a mask
+        self.unknown: list[tuple[int, int]] = []
+        latest: dict[Hashable, int] = {}
+        for at, action in enumerate(actions):
+            if action.interval.call.outcome == "ok":
+                self.required |= 1 << at
+            elif not action.is_read:
+                self.unknown.append((at, latest.get(action.kind, 0)))
+                latest[action.kind] = 1 << at
+
+    def successors(self, done: int, state: Any) -> Iterator[tuple[int, Any, Hashable]]:
+        """Yield the set of actions, the state and its key after each possible step."""
+        actions, left = self.actions, self.required & ~done
+        deadline, ready = NEVER, []
+        while left:
+            at = (left & -left).bit_length() - 1
+            left &= left - 1
+            (begin, end, _), apply, is_read, _ = actions[at]
+            if begin > deadline:
+                break
+            deadline = min(deadline, end)
+            if not is_read:
+                ready.append((end, at))
+            elif after := apply(state):  # a read that fits gains nothing by waiting
+                yield done | 1 << at, *after
+                return
+        # Calls mostly take effect in the order in which they complete.
+        candidates = [at for _, at in sorted(ready)] + [
+            at
+            for at, twin in self.unknown
+            if actions[at].interval.begin <= deadline
+            and not (done >> at & 1 or twin & ~done)
+        ]
+        for at in candidates:
+            if after := actions[at].apply(state):
+                yield done | 1 << at, *after

@@ -1,0 +1,375 @@
+"""Sequential models: what a single copy of an object would do.
+
+References
+----------
+P. Gibbons and E. Korach, "Testing shared memories", SIAM J. Comput. 1997 (registers
+with unique values). D. Terry et al., "Session guarantees for weakly consistent
+replicated data", PDIS 1994.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import deque
+from collections.abc import Callable, Hashable, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import pairwise
+from math import inf
+from operator import attrgetter
+from typing import Any, NamedTuple, Protocol
+
+from msgspec.structs import replace
+
+from p2pkit.core import LabError
+from p2pkit.observe.calls import Call, shown
+from p2pkit.observe.linearize import Action, Interval, Undecided, intervals, search
+from p2pkit.observe.values import copied, frozen
+
+Key = Callable[[Call], Hashable]
+"""Maps a call to its key, or to its client."""
+
+_begin_of, _end_of = attrgetter("begin"), attrgetter("end")
+
+
+class Single(Protocol):
+    """A sequential specification: a `Register`, a `Model`, or a class of your own."""
+
+    def unexplained(self, calls: list[Call]) -> list[Call]:
+        """Return a counterexample to linearizability; empty if there is none."""
+        ...
+
+
+class _Anything:
+    """A value that was not observed, and so equals every value."""
+
+    def __eq__(self, other: object) -> bool:
+        return True
+
+    def __hash__(self) -> int:
+        return 0
+
+
+_ANY_RESULT, _ANY_STATE = _Anything(), object()
+
+
+class Model(NamedTuple):
+    """A sequential specification, as an initial state and a step function.
+
+    Parameters
+    ----------
+    first : object
+        The state before any call.
+    step : callable
+        Takes a state and a `Call`. Returns whether the call can have its result in
+        that state, and the state after it. A call with an unknown outcome is also
+        tried with a result that equals every value.
+    looks : sequence of str
+        Methods that never change the state. Naming them speeds up the search.
+
+    Examples
+    --------
+    >>> def step(count, call):
+    ...     if call.verb == "add":
+    ...         return True, count + 1
+    ...     return call.result == count, count
+    >>> calls = [Call(0, "add", (), 0, 1, "ok"), Call(1, "read", (), 2, 3, "ok", 0)]
+    >>> print(Model(0, step, ["read"]).unexplained(calls)[-1])
+    2.000 to 3.000  n01.read() -> 0
+    """
+
+    first: Any
+    step: Callable[[Any, Call], tuple[bool, Any]]
+    looks: Sequence[str] = ()
+
+    @property
+    def reads(self) -> frozenset[str]:
+        """The names in `looks`."""
+        return frozenset([self.looks] if isinstance(self.looks, str) else self.looks)
+
+    def unexplained(self, calls: list[Call]) -> list[Call]:
+        """Return a counterexample to linearizability; empty if there is none.
+
+        Raises `Undecided` if there are too many orders to try.
+        """
+        actions, reads = [], self.reads
+        for one in intervals(calls):
+            call = one.call
+            kind = call.node, call.verb, frozen(call.args)
+            actions.append(
+                Action(one, partial(self._apply, call), call.verb in reads, kind)
+            )
+        return search(actions, self.first, frozen(self.first))
+
+    def _apply(self, call: Call, state: Any) -> tuple[Any, Hashable] | None:
+        fits, after = self._step(state, call)
+        if not fits and call.outcome == "unknown":
+            with suppress(TypeError, AttributeError):  # it took the result apart
+                fits, after = self._step(state, replace(call, result=_ANY_RESULT))
+        return (after, frozen(after)) if fits else None
+
+    def _step(self, state: Any, call: Call) -> tuple[bool, Any]:
+        # The search returns to this state, and `step` may change it in place.
+        found = self.step(copied(state), call)
+        if not isinstance(found, (tuple, list)) or len(found) != 2:
+            reason = (
+                f"the step function of a Model returned {shown(found)} for "
+                f"{call.said()}: return (whether the result is possible, next state)"
+            )
+            raise LabError(reason)
+        return found
+
+
+class _Access(NamedTuple):
+    """A call of a register, with its values as keys."""
+
+    begin: Any
+    end: Any
+    call: Call
+    kind: str  # "read", "write", "cas", or "other" for a method that is not modeled
+    value: Hashable  # what it read or wrote
+
+
+class Register(NamedTuple):
+    """A read/write register with compare-and-set. Values may be of any type.
+
+    ``read()`` returns the value and ``write(value)`` replaces it. ``cas(old, new)``
+    writes `new` if the value equals `old`, and returns whether it did, or None. Further
+    arguments, such as a key, come first.
+
+    Parameters
+    ----------
+    first : object
+        The initial value.
+    read, write, cas : str
+        The names of these methods in the protocol.
+    ignore : sequence of str
+        Other methods that do not change the value. A violation that a call of any
+        further method could explain is inconclusive.
+    """
+
+    first: Any = None
+    read: str = "read"
+    write: str = "write"
+    cas: str = "cas"
+    ignore: Sequence[str] = ()
+
+    def unexplained(self, calls: list[Call]) -> list[Call]:
+        """Return a counterexample to linearizability; empty if there is none.
+
+        Takes O(n log n) if no value is written twice and there is no compare-and-set;
+        otherwise it searches, and may raise `Undecided`.
+        """
+        known, others = self._accesses(calls)
+        written = [one.value for one in known if one.kind != "read"]
+        is_unique = len(set(written)) == len(written)
+        if is_unique and all(one.kind != "cas" for one in known):
+            witness = _overlapping_zones(known)
+        else:
+            witness = _search(known)
+        if witness and others and not _search(known + others):
+            raise _unmodeled(others)
+        return witness
+
+    def stale(self, calls: list[Call], client: Key, teacher: str) -> list[Call]:
+        """Return a stale read, after the calls that prove it; empty if there is none.
+
+        See `stale_reads` for the parameters.
+        """
+        return self.stale_reads(calls, client, teacher)[0]
+
+    def stale_reads(
+        self, calls: list[Call], client: Key, teacher: str
+    ) -> tuple[list[Call], bool]:
+        """Return the first stale read with its proof, and whether any could be stale.
+
+        A read is stale if its client knew of a write before, and every write that can
+        have produced the result had completed before that write began.
+
+        Parameters
+        ----------
+        calls : list of Call
+            The history of one register.
+        client : callable
+            Maps a call to its client.
+        teacher : str
+            How a client knows of a write: by making it (the name of the write method)
+            or by reading its value (the name of the read method).
+        """
+        known, others = self._accesses(calls)
+        by_reading = teacher == self.read
+        witness, is_tested = _stale(known, client, by_reading)
+        if witness and others and not _stale(known + others, client, by_reading)[0]:
+            raise _unmodeled(others)
+        return witness, is_tested
+
+    def _accesses(self, calls: list[Call]) -> tuple[list[_Access], list[_Access]]:
+        """Return the modeled calls after an initial write, and all other calls."""
+        start = Call(0, self.write, (self.first,), -inf, -inf, "ok")
+        known = [_Access((-inf, 0), (-inf, 0), start, "write", frozen(self.first))]
+        others = []
+        ignored = [self.ignore] if isinstance(self.ignore, str) else self.ignore
+        for begin, end, call in intervals(calls):
+            if call.verb == self.read:
+                if call.outcome == "ok":
+                    known.append(_Access(begin, end, call, "read", frozen(call.result)))
+            elif call.verb in (self.write, self.cas):
+                kind = "write" if call.verb == self.write else "cas"
+                _require_form(call, kind)
+                known.append(_Access(begin, end, call, kind, frozen(call.args[-1])))
+            elif call.verb not in ignored:
+                others.append(_Access(begin, end, call, "other", _ANY_STATE))
+        return known, others
+
+
+def _require_form(call: Call, kind: str) -> None:
+    is_cas = kind == "cas"
+    if len(call.args) <= is_cas or (is_cas and _swapped(call) not in (True, False, None)):
+        reason = (
+            f"A Register cannot interpret {call.said()}: it expects write(value), and "
+            "cas(old, new) that returns True, False or None. Write a Model instead."
+        )
+        raise Undecided(reason)
+
+
+def _swapped(call: Call) -> Any:
+    """Return what a compare-and-set reported: None if nothing, "?" if no Boolean."""
+    if call.outcome != "ok" or call.result is None:
+        return None
+    return call.result if isinstance(call.result, bool) else "?"
+
+
+def _unmodeled(others: list[_Access]) -> Undecided:
+    verbs = sorted({one.call.verb for one in others})
+    return Undecided(
+        f"The reads are wrong unless {' or '.join(verbs)} changes the value: write a "
+        f"Model if it does, else pass ignore={verbs} to Register."
+    )
+
+
+def _search(accesses: list[_Access]) -> list[Call]:
+    start, *rest = sorted(accesses, key=_begin_of)
+    kinds = {one.kind for one in rest}
+    if kinds <= {"read", "write"}:  # an unknown write that no read saw can be left out
+        seen = {one.value for one in rest if one.kind == "read"}
+        rest = [one for one in rest if one.call.outcome == "ok" or one.value in seen]
+    actions = []
+    for one in rest:
+        old = frozen(one.call.args[-2]) if one.kind == "cas" else None
+        is_read = one.kind == "read" or (
+            one.kind == "cas" and _swapped(one.call) is False
+        )
+        actions.append(
+            Action(
+                Interval(*one[:3]),
+                partial(_apply, one, old),
+                is_read and "other" not in kinds,
+                (one.kind, old, one.value),
+            )
+        )
+    return search(actions, start.value, start.value)
+
+
+def _apply(access: _Access, old: Any, state: Any) -> tuple[Any, Hashable] | None:
+    after = access.value
+    if access.kind == "read" and state is not _ANY_STATE and state != after:
+        return None
+    if access.kind == "cas":
+        swapped = _swapped(access.call)
+        if state is _ANY_STATE:
+            after = after if swapped else state
+        elif swapped not in (None, state == old):
+            return None
+        elif state != old:
+            after = state
+    return after, after
+
+
+def _overlapping_zones(accesses: list[_Access]) -> list[Call]:
+    """Check a register in which no value is written twice.
+
+    From the first completion to the last invocation of the calls about a value, the
+    register must have held it. No two such zones may overlap, and no other value can
+    have come and gone inside one.
+    """
+    by_value: dict[Hashable, list[_Access]] = {}
+    for one in accesses:
+        by_value.setdefault(one.value, []).append(one)
+    forward, backward = [], []
+    for part in by_value.values():
+        writes = [one for one in part if one.kind == "write"]
+        first, last = min(part, key=_end_of), max(part, key=_begin_of)
+        if not writes or first.end < writes[0].begin:
+            return [one.call for one in (*writes, first)]
+        zone = first.end, last.begin, [first.call, last.call]
+        if first.end < last.begin:
+            forward.append(zone)
+        else:
+            backward.append(zone)
+    forward.sort(key=lambda zone: zone[0])
+    for (_, until, calls), (since, _, later) in pairwise(forward):
+        if since < until:
+            return calls + later
+    starts = [zone[0] for zone in forward]
+    for end, begin, calls in backward:
+        at = bisect_right(starts, begin)
+        if at and end < forward[at - 1][1]:
+            return forward[at - 1][2] + calls
+    return []
+
+
+class _Sources:
+    """The calls that may have written each value."""
+
+    def __init__(self, accesses: list[_Access]) -> None:
+        # By value: invocations in order, and for each the latest completion so far
+        self._writes: dict[Hashable, tuple[list[_Access], list[Any]]] = {}
+        for one in accesses:
+            if one.kind == "read" or (one.kind == "cas" and _swapped(one.call) is False):
+                continue
+            writes, ends = self._writes.setdefault(one.value, ([], []))
+            writes.append(one)
+            ends.append(max(one.end, ends[-1]) if ends else one.end)
+
+    def of(self, read: _Access) -> tuple[_Access | None, Any]:
+        """Return a read's earliest possible source, and the latest end of any."""
+        first, last_end = None, (-inf, -inf)
+        for value in read.value, _ANY_STATE:
+            if value in self._writes:
+                writes, ends = self._writes[value]
+                if count := bisect_right(writes, read.end, key=_begin_of):
+                    last_end = max(last_end, ends[count - 1])
+                    if first is None or writes[0].begin < first.begin:
+                        first = writes[0]
+        return first, last_end
+
+
+def _stale(
+    accesses: list[_Access], client: Key, by_reading: bool
+) -> tuple[list[Call], bool]:
+    accesses = sorted(accesses, key=_begin_of)
+    sources, reads = _Sources(accesses), [x for x in accesses if x.kind == "read"]
+    acknowledged = (
+        one
+        for one in accesses[1:]
+        if (one.kind == "write" and one.call.outcome == "ok")
+        or (one.kind == "cas" and _swapped(one.call))
+    )
+    lessons = deque(sorted(reads if by_reading else acknowledged, key=_end_of))
+    # By client: the newest write that it knows of, and the call that showed it
+    newest: dict[Hashable, tuple[_Access, _Access]] = {}
+    is_tested = False
+    for read in reads:
+        while lessons and lessons[0].end < read.begin:
+            lesson = lessons.popleft()
+            write = sources.of(lesson)[0] if by_reading else lesson
+            who = frozen(client(lesson.call))
+            if write and (who not in newest or newest[who][0].begin < write.begin):
+                newest[who] = write, lesson
+        if known := newest.get(frozen(client(read.call))):
+            is_tested = True
+            older, last_end = sources.of(read)
+            if last_end < known[0].begin:
+                proof = {id(one): one.call for one in (older, *known, read) if one}
+                return list(proof.values()), True
+    return [], is_tested
