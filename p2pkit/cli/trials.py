@@ -8,7 +8,7 @@ from pathlib import Path
 from traceback import format_exception
 from typing import Any
 
-from p2pkit.cli.guard import FAILED, fail, say, warn
+from p2pkit.cli.guard import FAILED, fail, say
 from p2pkit.cli.node import proper_name
 from p2pkit.core import P2PError, parse_address
 from p2pkit.harness import Trial, evidence

@@ -141,5 +141,7 @@ __all__ = [
 __getattr__, __dir__, _ = lazy_loader.attach(
     __name__,
     submodules={"evidence"},
-    submod_attrs={"trial": ["Broken", "Case", "Chaos", "Inconclusive", "Step", "Trial", "zipf"]},
+    submod_attrs={
+        "trial": ["Broken", "Case", "Chaos", "Inconclusive", "Step", "Trial", "zipf"]
+    },
 )

@@ -41,7 +41,9 @@ def require_positive(**numbers: Any) -> None:
         require(is_right, f"{name} must be a finite number above 0", one)
 
 
-def require_protocol(protocol: Any, verbs: Iterable[str], claims: Iterable[Claim]) -> None:
+def require_protocol(
+    protocol: Any, verbs: Iterable[str], claims: Iterable[Claim]
+) -> None:
     """Require a class with the methods that the workload and the properties use."""
     require(isinstance(protocol, type), "protocol must be a class", protocol)
     for verb in (*verbs, *(x for one in claims for x in getattr(one, "verbs", ()))):
@@ -51,7 +53,9 @@ def require_protocol(protocol: Any, verbs: Iterable[str], claims: Iterable[Claim
 
 def require_workload(calls: Any) -> None:
     """Require a mapping of methods to argument generators, or a client function."""
-    wanted = 'a trial needs calls such as {"read": None}, or a generator function of rng'
+    wanted = (
+        'a trial needs calls such as {"read": None}, or a generator function of rng'
+    )
     if not isinstance(calls, Mapping):
         require(_takes_one(calls), wanted, calls)
         return

@@ -9,6 +9,7 @@ from inspect import iscoroutine
 from typing import Any
 
 from p2pkit.cluster import Cluster
+from p2pkit.cluster.nemesis import Step
 from p2pkit.core import Crashed, LabError, P2PError, brief
 from p2pkit.harness import verdict as scenarios
 from p2pkit.observe.calls import Call
@@ -87,8 +88,12 @@ def attempts_of(history: Iterable[Call]) -> Attempts:
     return Counter([(one.verb, one.outcome) for one in history])
 
 
-def never_succeeds(attempts: Attempts) -> str:
-    """Describe a method that was called often and never succeeded; else return ""."""
+def never_succeeds(attempts: Attempts, min_calls: int = 1) -> str:
+    """Describe the calls that show an unresponsive system; return "" if none do.
+
+    Those are `MIN_ATTEMPTS` calls of one method without a success, or `min_calls` calls
+    in all without a success.
+    """
     for verb in sorted({verb for verb, _ in attempts}):
         failed, unknown = attempts[verb, "failed"], attempts[verb, "unknown"]
         if not attempts[verb, "ok"] and failed + unknown >= MIN_ATTEMPTS:
@@ -96,15 +101,15 @@ def never_succeeds(attempts: Attempts) -> str:
                 f"No call of {verb} succeeded: {failed:,} failed, and {unknown:,} have "
                 "an unknown outcome."
             )
+    if attempts.total() >= min_calls and all(kind != "ok" for _, kind in attempts):
+        return "No call succeeded."
     return ""
 
 
-def unanswered(history: Sequence[Call]) -> list[Verdict]:
-    """Return an inconclusive verdict if the run holds only because calls got nowhere."""
-    attempts = attempts_of(history)
-    detail = never_succeeds(attempts)
-    if not detail and all(outcome != "ok" for _, outcome in attempts):
-        detail = "No call succeeded." if any(x.reached_node for x in history) else ""
+def unanswered(history: Sequence[Call], steps: Sequence[Step]) -> list[Verdict]:
+    """Return an inconclusive verdict if the system did not answer its clients."""
+    has_faults = any(one.do != "call" for one in steps)  # they may hit a few calls
+    detail = never_succeeds(attempts_of(history), MIN_ATTEMPTS if has_faults else 1)
     return [Verdict(ANSWERS, 0, 0, detail)] if detail else []
 
 

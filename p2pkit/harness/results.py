@@ -146,7 +146,9 @@ class Played(NamedTuple):
         steps = [f"{number}. {one}" for number, one in enumerate(case.steps, 1)]
         lines = [f"Seed {case.seed}, {case.nodes} nodes. Steps:", *steps]
         if case.usual_s is not None:
-            usual = f"Messages take {case.usual_s:g} s{', except:' if case.odd else '.'}"
+            usual = (
+                f"Messages take {case.usual_s:g} s{', except:' if case.odd else '.'}"
+            )
             lines += ["", usual, *map(self._odd, case.odd)]
         return "\n".join(lines)
 
@@ -162,7 +164,9 @@ class Played(NamedTuple):
         lines = [one.line() for one in (*self.wrong, *self.undecided)]
         if not self.wrong:
             result = "every property holds" if self.holds else "inconclusive"
-            lines += [one.line() for one in self.verdicts if one and "samples" in one.evidence]
+            lines += [
+                one.line() for one in self.verdicts if one and "samples" in one.evidence
+            ]
             return "\n".join([f"seed {self.case.seed}: {result} ({counts})", *lines])
         calls = map(str, sorted(self.history, key=lambda one: one.began_s))
         return "\n".join([*lines, "", self.told(), "", f"History ({counts}):", *calls])
@@ -271,5 +275,3 @@ def _hops(trace: Trace, verb: str) -> list[int]:
 def _took_ms(calls: Iterable[Call], verb: str) -> list[float]:
     answered = (one for one in calls if (one.verb, one.outcome) == (verb, "ok"))
     return [1000 * (one.ended_s - one.began_s) for one in answered]
-
-

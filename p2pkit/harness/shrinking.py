@@ -46,7 +46,9 @@ class Shrinking:
         """Run every pass, and return the smallest case."""
         self.steps()
         self.nodes()
-        if not self.played.is_storm:  # each such run is slow, and has countless messages
+        if (
+            not self.played.is_storm
+        ):  # each such run is slow, and has countless messages
             self.roles()
             self.messages()
         return self.played.case

@@ -251,7 +251,9 @@ class Trial:
         if self.plan:
             case = _numbered(case, cluster)
         clients = [
-            WaitingClient(self, cluster, node, client, seeded(case.seed, "client", node))
+            WaitingClient(
+                self, cluster, node, client, seeded(case.seed, "client", node)
+            )
             for node in range(case.nodes)
             if client
         ]
@@ -271,7 +273,7 @@ class Trial:
         verdicts.insert(0, judging.no_crash(cluster))  # properties call nodes too
         history = _since(began_s, cluster.history)
         if all(verdicts):
-            verdicts += judging.unanswered(history)
+            verdicts += judging.unanswered(history, case.steps)
         steps = [*case.steps, *(step for one in clients for step in one.steps)]
         return Played(
             msgspec.structs.replace(case, steps=_in_order(steps)),
@@ -355,7 +357,9 @@ class Trial:
             played = self.play(seed)
             holds = played.holds or (False if played.wrong else None)
             attempts = judging.attempts_of(played.history)
-            reason = f"Seed {seed}: {played.undecided[0].line()}" if holds is None else ""
+            reason = (
+                f"Seed {seed}: {played.undecided[0].line()}" if holds is None else ""
+            )
             found.append(_Summary(seed, holds, attempts, reason, played.is_storm))
             del played
             # A closed cluster is cyclic garbage: cheapest to free while it is cached.
@@ -444,7 +448,9 @@ class Trial:
         found = _seeds(len(done), done)
         counts = f"(operations: {found.operations})"
         if len(found.failed) > rate.planned - rate.needed:
-            reason = f"the properties held in {rate}, but {odds:.0%} is required {counts}"
+            reason = (
+                f"the properties held in {rate}, but {odds:.0%} is required {counts}"
+            )
             raise AssertionError(reason)
         if not rate.is_enough or len(found.unknown) == len(done):
             reason = (
@@ -454,8 +460,8 @@ class Trial:
             raise Inconclusive(reason, self, self.play(found.unknown[0], watched=True))
         if len(todo) < enough:
             reason = (
-                f"inconclusive: {len(todo)} seeds cannot show a probability of {odds:g}, "
-                f"even if all hold: pass seeds={enough} or more {counts}"
+                f"inconclusive: {len(todo)} seeds cannot show a probability of "
+                f"{odds:g}, even if all hold: pass seeds={enough} or more {counts}"
             )
             raise Inconclusive(reason, self)
         return rate
@@ -475,7 +481,10 @@ class Inconclusive(AssertionError):
 
     def __init__(self, reason: str, trial: Trial, played: Played | None = None) -> None:
         super().__init__(reason)
-        self.trial, self.played = trial, None if played is None or played.holds else played
+        self.trial, self.played = (
+            trial,
+            None if played is None or played.holds else played,
+        )
 
 
 def _seeds(planned: int, done: list[_Summary]) -> Seeds:

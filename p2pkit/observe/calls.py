@@ -73,11 +73,6 @@ class Call(msgspec.Struct, frozen=True):
         # A node that timed out or was killed may still have applied the operation.
         return self._with(inf, "unknown", str(error), 0)
 
-    @property
-    def reached_node(self) -> bool:
-        """Whether the node was running; a call to a dead or paused node is not sent."""
-        return not 0 < self.began_seq == self.ended_seq
-
     def said(self) -> str:
         """Return the call and its result as text, without the times."""
         asked = f"n{self.node:02}.{self.verb}({', '.join(map(shown, self.args))})"

@@ -88,7 +88,9 @@ def _observes(model: Single, calls: list[Call]) -> bool:
     refused = {one.verb for one in calls} - succeeded
     if refused & reads:
         return bool(succeeded & reads)
-    return any(one.result is not None or not refused or one.verb in reads for one in done)
+    return any(
+        one.result is not None or not refused or one.verb in reads for one in done
+    )
 
 
 def last_write(register: Register | None = None, key: Key = whole) -> Claim:
@@ -239,7 +241,9 @@ def _model(name: str, given: Any, *functions: Any) -> Single:
     is_model = hasattr(model, "unexplained") and not isinstance(model, type)
     _require(is_model, f"{name} takes a model such as Register(0)", given)
     if isinstance(model, Model):
-        _require(callable(model.step), "step must be a function(state, call)", model.step)
+        _require(
+            callable(model.step), "step must be a function(state, call)", model.step
+        )
     if isinstance(model, Register):
         names = model[1:4]
         are_names = all(isinstance(one, str) for one in names) and len(set(names)) == 3

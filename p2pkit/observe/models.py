@@ -224,7 +224,9 @@ class Register(NamedTuple):
 
 def _require_form(call: Call, kind: str) -> None:
     is_cas = kind == "cas"
-    if len(call.args) <= is_cas or (is_cas and _swapped(call) not in (True, False, None)):
+    if len(call.args) <= is_cas or (
+        is_cas and _swapped(call) not in (True, False, None)
+    ):
         reason = (
             f"A Register cannot interpret {call.said()}: it expects write(value), and "
             "cas(old, new) that returns True, False or None. Write a Model instead."
@@ -325,7 +327,9 @@ class _Sources:
         # By value: invocations in order, and for each the latest completion so far
         self._writes: dict[Hashable, tuple[list[_Access], list[Any]]] = {}
         for one in accesses:
-            if one.kind == "read" or (one.kind == "cas" and _swapped(one.call) is False):
+            if one.kind == "read" or (
+                one.kind == "cas" and _swapped(one.call) is False
+            ):
                 continue
             writes, ends = self._writes.setdefault(one.value, ([], []))
             writes.append(one)

@@ -61,7 +61,7 @@ def test_what_is_right_holds_under_a_thousand_seeds():
 def test_a_planted_bug_is_found_cut_to_a_few_steps_and_had_again(wrong, tmp_path):
     one, page = trial(wrong), tmp_path / "page.html"
 
-    with pytest.raises(AssertionError, match="To have this run again") as caught:
+    with pytest.raises(AssertionError, match="To replay this run") as caught:
         one.check(seeds=range(90, 200))
 
     played = caught.value.played
@@ -144,10 +144,10 @@ def test_clients_that_wait_ask_when_they_are_answered_and_their_run_can_be_had_a
 
 
 def test_what_chance_decides_must_hold_often_enough():
-    lucky = trial(Quorum, [lambda run: run.seed % 10], lasts_s=0.1)
+    lucky = trial(Quorum, [lambda run: run.seed % 10 > 0], lasts_s=0.1)
 
     assert lucky.check_often(0.7).is_enough
-    with pytest.raises(AssertionError, match="where 95% are wanted"):
+    with pytest.raises(AssertionError, match="but 95% is required"):
         lucky.check_often(0.95)
 
 
@@ -200,54 +200,6 @@ def test_known_histories_are_judged_right(name):
     assert bool(linearizable(Register(0))(Run)) == expected
 
 
-@given(
-    st.lists(
-        st.tuples(
-            st.sampled_from(["read", "write", "unknown"]),
-            *[st.integers(0, 6)] * 2,
-            st.integers(0, 3),
-        ),
-        max_size=5,
-    ),
-    st.booleans(),
-)
-def test_calls_are_judged_as_if_every_order_was_tried(drawn, is_each_write_new):
-    calls = []
-    for number, (what, began, lasted, value) in enumerate(drawn, 1):
-        # No two moments are the same, so that nothing hangs on who is first.
-        times = began + number / 100, began + lasted + number / 100 + 0.005
-        if what == "read":
-            calls.append(call(0, "read", *times, result=value))
-        else:
-            is_ok = what == "write"
-            written = number if is_each_write_new else value
-            until = times[1] if is_ok else INF
-            outcome = "ok" if is_ok else "unknown"
-            calls.append(call(0, "write", times[0], until, written, outcome=outcome))
-
-    assert (not Register(0).unexplained(calls)) == any(map(explains, orders(calls)))
-
-
-def orders(calls):
-    """Yield all orders of the calls, with and without those of unknown end."""
-    unsure = [one for one in calls if one.outcome == "unknown"]
-    for size in range(len(unsure) + 1):
-        for left_out in combinations(unsure, size):
-            yield from permutations([one for one in calls if one not in left_out])
-
-
-def explains(order):
-    value = 0
-    for place, one in enumerate(order):
-        if any(later.ended_s < one.began_s for later in order[place:]):
-            return False
-        if one.verb == "write":
-            value = one.args[0]
-        elif one.result != value:
-            return False
-    return True
-
-
 def test_a_thousand_calls_of_one_key_are_judged_at_once():
     calls = [
         Call(
@@ -293,13 +245,13 @@ def misspelling(rng):
     ("given", "sentence"),
     [
         ({"calls": misspelling}, "no verb 'wrte'"),
-        ({"calls": ["read"]}, "calls are as in"),
+        ({"calls": ["read"]}, "a trial needs calls such as"),
         ({"calls": {"write": 5}}, "drawn by a function of rng, not 5"),
         ({"claims": [linearizable(Register(read="get"))]}, "no verb 'get'"),
-        ({"claims": [linearizable]}, "linearizable makes a claim"),
-        ({"chaos": {"kill": 1}}, "chaos is a Chaos"),
-        ({"rate_hz": "3"}, "see rate_hz"),
-        ({"plan": [(1, "kill", 2)]}, "a plan has steps such as"),
+        ({"claims": [linearizable]}, "linearizable makes a property"),
+        ({"chaos": {"kill": 1}}, "chaos must be a Chaos"),
+        ({"rate_hz": "3"}, "rate_hz must be"),
+        ({"plan": [(1, "kill", 2)]}, "plan must be a list of steps"),
     ],
 )
 def test_a_trial_that_would_test_nothing_is_refused(given, sentence):

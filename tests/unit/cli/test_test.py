@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -39,7 +40,11 @@ def written(folder: Path, broken: str) -> Path:
 def test_trials_that_hold_are_said_to(tmp_path, capsys):
     run_trials(written(tmp_path, "self.last = word.number"), 3, None)
 
-    assert capsys.readouterr().out == "trial: all of 3 seeds hold every claim\n"
+    assert re.fullmatch(
+        r"trial: all 3 seeds hold every property "
+        r"\(operations: \d+ ok, 0 failed, 0 unknown\)\n",
+        capsys.readouterr().out,
+    )
 
 
 def test_a_trial_that_fails_is_shown_with_its_only_step(tmp_path, capsys, monkeypatch):
@@ -69,7 +74,8 @@ def test_what_is_not_there_is_told(tmp_path, capsys, name, said):
     assert said in capsys.readouterr().err
 
 
-def test_a_trial_that_examines_nothing_does_not_pass(tmp_path, capsys):
+def test_a_trial_that_examines_nothing_does_not_pass(tmp_path, capsys, monkeypatch):
+    monkeypatch.chdir(tmp_path)
     file = written(tmp_path, "pass")
     claim = "trial.claims = [lambda run: Verdict('nothing', 0, 0)]"
     text = f"{file.read_text()}\nfrom p2pkit.observe.verdict import Verdict\n{claim}"
@@ -78,7 +84,10 @@ def test_a_trial_that_examines_nothing_does_not_pass(tmp_path, capsys):
     with pytest.raises(SystemExit):
         run_trials(file, 2, "trial")
 
-    assert "tested nothing" in capsys.readouterr().err
+    assert "2 of 2 seeds are inconclusive" in capsys.readouterr().out
+    page = (tmp_path / "teller-trial.html").read_text()
+    assert "<h1>Inconclusive: nothing</h1>" in page
+    assert re.search(r"Operations: \d+ ok, 0 failed, 0 unknown", page)
 
 
 @pytest.mark.parametrize("text", ["trial = (", "trial = Trail()"])

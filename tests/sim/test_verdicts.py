@@ -1,0 +1,356 @@
+"""A run holds, fails or is inconclusive, and a broken protocol never passes."""
+
+from __future__ import annotations
+
+import threading
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+
+from p2pkit import Cluster
+from p2pkit.core import (
+    ClusterError,
+    LabError,
+    LocalProtocolError,
+    Message,
+    MsgpackCodec,
+    Operation,
+    P2PError,
+    Protocol,
+)
+from p2pkit.harness import (
+    Broken,
+    Call,
+    Chaos,
+    Finding,
+    Inconclusive,
+    Model,
+    Register,
+    Step,
+    Trial,
+    budget,
+    converges,
+    evidence,
+    last_write,
+    linearizable,
+    read_your_writes,
+    zipf,
+)
+from p2pkit.observe import Kept
+from p2pkit.observe.verdict import Verdict
+
+CALLS = {"read": None, "write": lambda rng: rng.randrange(1, 10**9)}
+BACKENDS = pytest.mark.parametrize("carrier", ["virtual", "real"])
+
+
+class Note(Message, frozen=True):
+    value: int
+
+
+class Local(Protocol):
+    """A register that is not replicated: correct on one node only."""
+
+    codec, value = MsgpackCodec(Note), 0
+
+    def write(self, value):
+        self.value = value
+
+    def read(self):
+        return self.value
+
+    def increment(self):
+        self.value += 1
+
+    def receive(self, sender, message):
+        pass
+
+
+def trial(protocol=Local, claims=(), calls=CALLS, **options):
+    return Trial(protocol, calls, claims, **{"nodes": 1} | options)
+
+
+def run_of(*calls):
+    return SimpleNamespace(history=calls)
+
+
+@BACKENDS
+def test_a_read_after_a_returned_write_must_see_it(carrier, tmp_path):
+    with Cluster(Local, 2, 1, carrier=carrier, run_folder=tmp_path) as cluster:
+        cluster[0].write(5)
+        cluster[1].read()
+
+    for run in cluster, Kept(tmp_path):
+        assert linearizable(Register(0))(run).outcome == "fails"
+        assert read_your_writes(Register(0), client=lambda _: 0)(run).outcome == "fails"
+    assert last_write(Register(0))(Kept(tmp_path)).outcome == "fails"
+
+
+def test_a_read_that_a_write_wakes_is_concurrent_with_it():
+    class Waits(Local):
+        def read(self):
+            self.waiting = Operation("read")
+            return self.waiting
+
+        def write(self, value):
+            self.waiting.finish(value)
+
+    plan = [Step(0.1, "call", (0, "read")), Step(0.2, "call", (0, "write", 5))]
+    one = trial(Waits, [linearizable(Register(0))], plan=plan, rate_hz=1e-6)
+
+    assert one.play(0).holds
+
+
+class Keeps(Local):
+    def append_later(self, item):
+        done = Operation("append")
+        self.value.append(item)
+        self.ctx.after(0.01, lambda: done.finish(self.value))
+        return done
+
+    def inspect(self):
+        return {"value": self.value}
+
+    def lock(self):
+        return threading.Lock()
+
+
+@BACKENDS
+def test_arguments_and_results_pass_by_value(carrier):
+    with Cluster(Keeps, 1, carrier=carrier) as cluster:
+        node, mine = cluster[0], [1]
+        node.write(mine)
+        mine.append("changed by the caller")
+        node.read().append("changed by the caller")
+        before, returned = cluster.details(0), node.append_later(2)
+        node.append_later(3)
+
+        assert (before, returned) == ({"value": [1]}, [1, 2])
+        assert [(one.args, one.result) for one in cluster.history] == [
+            (([1],), None), ((), [1]), ((2,), [1, 2]), ((3,), [1, 2, 3]),
+        ]  # fmt: skip
+        with pytest.raises(ClusterError):
+            node.lock()
+
+
+class Mute(Local):
+    def read(self):
+        return Operation("read")
+
+    def write(self, value):
+        return Operation("write")
+
+
+class Refuses(Local):
+    def read(self):
+        reason = "not the leader"
+        raise LocalProtocolError(reason)
+
+
+@pytest.mark.parametrize("protocol", [Mute, Refuses])
+@pytest.mark.parametrize(
+    "claim", [linearizable(Register(0)), last_write(Register(0)), lambda run: True]
+)
+def test_a_system_that_does_not_answer_is_inconclusive(protocol, claim):
+    one = trial(protocol, [claim])
+
+    assert one.play(0).outcome == "inconclusive"
+    assert not one.play(0).holds
+    with pytest.raises(Inconclusive, match=r"3 of 3 seeds are inconclusive \(operat"):
+        one.check(3)
+    with pytest.raises(Inconclusive):
+        one.check_often(0.5)
+
+
+def test_a_method_that_fails_in_every_short_run_is_noticed():
+    found = trial(Refuses, rate_hz=3).seeds(10, 1)
+
+    assert found.unknown == list(range(10))
+    assert "No call of read succeeded" in repr(found)
+
+
+def test_one_inconclusive_seed_keeps_a_test_from_passing():
+    one = trial(claims=[lambda run: Verdict("p", *[int(run.seed != 2)] * 2, "Why.")])
+
+    with pytest.raises(Inconclusive, match=r"Seed 2: INCONCLUSIVE: p .* Why") as caught:
+        one.check(5)
+
+    assert caught.value.played.case.seed == 2
+
+
+def test_too_few_seeds_cannot_show_a_high_probability():
+    one = trial(lasts_s=0.1)
+
+    with pytest.raises(Inconclusive, match="pass seeds=73 or more"):
+        one.check_often(0.95, seeds=30)
+    assert one.check_often(0.95).trials == 73
+
+
+async def coroutine(run):
+    return False
+
+
+@pytest.mark.parametrize("where", ["claims", "always"])
+@pytest.mark.parametrize(
+    "claim",
+    [
+        lambda run: [False, False],
+        lambda run: (False, "why"),
+        lambda run: (False for _ in run),
+        lambda run: linearizable(),
+        lambda run: "two leaders",
+        lambda run: 3,
+        coroutine,
+    ],
+)
+def test_a_property_that_returns_no_truth_value_is_an_error(where, claim):
+    with pytest.raises(LabError, match="not True, False or a Verdict"):
+        trial(**{where: [claim]}).play(0)
+
+
+def test_a_finding_and_a_wait_count_as_truth_values():
+    assert trial(claims=[lambda run: run.wait_until(lambda _: True)]).play(0).holds
+    assert trial(claims=[lambda run: Finding("p", holds=False)]).play(0).wrong
+
+
+def test_invariants_are_sampled_on_real_sockets():
+    def never_written(run):
+        return run.details(0)["value"] == 0
+
+    claims = [never_written, lambda run: True]
+    plan = [Step(0.0, "call", (0, "write", 1))]
+    played = trial(Keeps, always=claims, plan=plan, lasts_s=0.5).play(0, "real")
+
+    assert [one.claim for one in played.wrong] == ["never written"]
+    assert "Sampled" in played.verdicts[2].detail
+
+
+class Echoes(Local):
+    def write(self, value):
+        self.receive(None, Note(value))
+
+    def receive(self, sender, message):
+        for peer in self.contacts:
+            self.ctx.send(peer, message)
+
+
+class Spins(Local):
+    def write(self, value):
+        self.ctx.after(0, partial(self.write, value))
+
+
+class SpinsAtStart(Local):
+    def bootstrap(self, contacts):
+        self.ctx.after(1e-9, partial(self.bootstrap, contacts))
+        return Operation("bootstrap")
+
+
+@pytest.mark.parametrize(
+    ("protocol", "cause"),
+    [(Echoes, "Note messages"), (Spins, "Spins.write"), (SpinsAtStart, "bootstrap")],
+)
+def test_a_storm_fails_with_its_seed_and_cause(protocol, cause, tmp_path):
+    one = trial(protocol, nodes=3, max_events_hz=3000)
+
+    with pytest.raises(Broken, match=f"(?s)message storm.*{cause}.*Seed 0") as caught:
+        one.check()
+
+    assert len(caught.value.played.case.steps) <= 1
+    assert one.seeds(100, 1).tried == {0: False}
+    evidence.save(one, caught.value.played, tmp_path / "page.html", "again")
+    assert "<h1>Fails: no message storm" in (tmp_path / "page.html").read_text()
+
+
+def test_a_refuted_key_is_not_hidden_by_an_undecided_one(monkeypatch):
+    monkeypatch.setattr("p2pkit.observe.linearize.MAX_STATES", 100)
+
+    def step(text, call):
+        if call.verb == "append":
+            return True, text + call.args[1]
+        return call.result == text, text
+
+    hard = [Call(0, "append", ("a", one), 0, 1, "ok") for one in "abcdefgh"]
+    hard.append(Call(0, "get", ("a",), 2, 3, "ok", "hgfedcba"))
+    claim = linearizable(Model("", step), key=lambda call: call.args[0])
+    right, wrong = (Call(0, "get", ("b",), 2, 3, "ok", one) for one in ("", "x"))
+
+    assert claim(run_of(*hard, right)).outcome == "inconclusive"
+    assert claim(run_of(*hard, wrong)).outcome == "fails"
+
+
+def test_an_unknown_call_may_have_had_any_result():
+    def step(queue, call):
+        return call.result == queue[0], queue[1:]
+
+    lost, second = Call(0, "pop", (), 0), Call(0, "pop", (), 1, 2, "ok", "b")
+
+    assert linearizable(Model(["a", "b"], step))(run_of(lost, second))
+    assert not linearizable(Model(["a", "b"], step))(run_of(second))
+
+
+@pytest.mark.parametrize("checker", [linearizable, last_write])
+def test_a_method_that_a_register_does_not_model_raises_no_false_alarm(checker):
+    calls = CALLS | {"increment": None}
+
+    def outcome(register, **options):
+        return trial(Local, [checker(register)], calls, **options).play(0).outcome
+
+    assert outcome(Register(0)) == "inconclusive"
+    assert outcome(Register(0, ignore=["increment"])) == "fails"
+
+
+def test_an_incomplete_history_is_inconclusive(monkeypatch, tmp_path):
+    monkeypatch.setattr("p2pkit.observe.calls.MAX_LONG_BYTES", 1500)
+    with Cluster(Local, 1, carrier="virtual", run_folder=tmp_path) as cluster:
+        cluster[0].write("x" * 1000)
+        cluster[0].read()
+
+    for run in cluster, Kept(tmp_path):
+        assert "history is incomplete" in linearizable(Register(0))(run).detail
+
+
+def yields_a_number(rng):
+    yield 5
+
+
+@pytest.mark.parametrize(
+    ("mistake", "message"),
+    [
+        (lambda: trial().check_often(80), "probability .* not 80"),
+        (lambda: trial().check_often(0.8, seeds=0), "seeds must be"),
+        (lambda: trial().check("100"), "seeds must be"),
+        (lambda: trial().seeds(2.5), "seeds must be"),
+        (lambda: trial().seeds(2, processes=0), "processes must be"),
+        (lambda: trial().play("1"), "a seed or a Case"),
+        (lambda: trial().shrink(3), "shrink takes a run that fails"),
+        (lambda: trial().shrink(trial().play(0)), "this one is 'holds'"),
+        (lambda: trial().of(Protocol), "read"),
+        (lambda: trial("Local"), "protocol must be a class"),
+        (lambda: trial(nodes="3"), "nodes must be an integer"),
+        (lambda: trial(seed=1), "seed=1 is not a setting"),
+        (lambda: trial(link=0.1), "link must be"),
+        (lambda: trial(chaos=Chaos), "chaos must be"),
+        (lambda: trial(claims=[None]), "claims must be functions"),
+        (lambda: trial(always=[lambda: True]), "always must be functions"),
+        (lambda: trial(calls={"write": lambda: 1}), "a function of rng"),
+        (lambda: trial(calls=lambda rng: "read").play(0), "a generator function"),
+        (lambda: trial(calls=yields_a_number).play(0), "5"),
+        (lambda: trial(plan=Step(1, "kill", (0,))), "plan must be a list"),
+        (lambda: Chaos(kill=3, at_once=0), "at_once"),
+        (lambda: Chaos(lasts_s="1"), "lasts_s"),
+        (lambda: Chaos(kill=0.5), "kill"),
+        (lambda: linearizable(0), "a model such as Register"),
+        (lambda: linearizable(Register), "a model such as Register"),
+        (lambda: linearizable(key=0), "must be functions"),
+        (lambda: linearizable(Model(0, None)), "step must be a function"),
+        (lambda: trial(claims=linearizable(Model(0, lambda *_: 1))).play(0), "step"),
+        (lambda: last_write(Model(0, max)), "takes a Register"),
+        (lambda: converges("read"), "takes a function"),
+        (lambda: budget(), "without limits"),
+        (lambda: budget(messages=-1), "at least 0"),
+        (lambda: zipf(0), "keys must be"),
+    ],
+)
+def test_a_bad_argument_is_refused_with_a_message(mistake, message):
+    with pytest.raises(P2PError, match=message):
+        mistake()
