@@ -1,7 +1,7 @@
-"""The nemesis of a running cluster: what goes wrong in it, and when.
+"""The nemesis: fault injection into a running cluster.
 
-`faults` says what may go wrong; here it is put into a run, and taken out again: at
-once, or by a plan of `Step`s, the same in virtual time and to processes.
+`faults` defines the faults; this module applies and removes them, immediately or by a
+plan of `Step`s, in the same way on both backends.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from math import inf
+from numbers import Integral, Real
 from operator import attrgetter
 from typing import Any, NamedTuple, Protocol, Self
 
@@ -22,6 +23,7 @@ from p2pkit.core.driver import seeded
 from p2pkit.faults import Flapping, Link, OneWayCut, Partition, Rule
 from p2pkit.faults.churn import KILL, Change, Measured
 from p2pkit.faults.plan import Impairment
+from p2pkit.observe.calls import shown
 
 
 class Installed:
@@ -101,19 +103,19 @@ def note_link(run: Run, link: Link | None, usual: Link | None) -> None:
 
 
 class Step(msgspec.Struct, frozen=True):
-    """One thing that is done to a run: a call, or a fault.
+    """One scheduled action of a run: a call, or an injected fault.
 
     Parameters
     ----------
     at_s : float
-        When, in seconds from where its plan begins.
+        When it happens, in seconds from the start of its plan.
     do : str
         ``call``, or one of `FAULTS`.
     args : tuple
-        Of a call node, verb, and the verb's arguments; of a fault the nodes that it
-        befalls, by their places, then how much.
+        For a call: the node, the method, and its arguments. For a fault: the indices of
+        the affected nodes, then its magnitude, if it has one.
     lasts_s : float
-        After how long a fault is mended; never, if not said.
+        Duration of a fault; permanent by default.
 
     Examples
     --------
@@ -130,16 +132,16 @@ class Step(msgspec.Struct, frozen=True):
 
     @property
     def nodes(self) -> tuple[int, ...]:
-        """Whom it befalls, or who is called."""
+        """The affected nodes, or the node that is called."""
         return self.args[: 1 if self.do == "call" else FAULTS[self.do].nodes]
 
     @property
     def ends_s(self) -> float:
-        """When a fault is mended."""
+        """When the fault ends."""
         return self.at_s + self.lasts_s
 
     def among(self, places: Mapping[int, int]) -> Step:
-        """Return the same step, done to other nodes."""
+        """Return the same step with its nodes renumbered by `places`."""
         who = self.nodes
         args = *(places[one] for one in who), *self.args[len(who) :]
         return msgspec.structs.replace(self, args=args)
@@ -148,14 +150,14 @@ class Step(msgspec.Struct, frozen=True):
         who = ", ".join(f"n{one:02}" for one in self.nodes)
         rest = self.args[len(self.nodes) :]
         if self.do == "call":
-            what = f"{who}.{rest[0]}({', '.join(map(repr, rest[1:]))})"
+            what = f"{who}.{rest[0]}({', '.join(map(shown, rest[1:]))})"
         else:
             what = FAULTS[self.do].says.format(who, *rest)
         long = "" if self.lasts_s == inf else f", for {self.lasts_s:.3g} s"
         return f"{self.at_s:.3f} s: {what}{long}"
 
     def require(self, run: Run) -> None:
-        """Raise `ClusterError` with what is wrong, if it can never be done."""
+        """Raise `ClusterError` if this step is invalid for a run."""
         if self.do != "call" and self.do not in FAULTS:
             reason = f"nobody can {self.do!r}: say call, {', '.join(FAULTS)}"
             raise ClusterError(reason)
@@ -169,11 +171,11 @@ class Step(msgspec.Struct, frozen=True):
                 for one in self.nodes:
                     run.seat_at(one)
         except (ClusterError, IndexError, TypeError, ValueError) as error:
-            reason = f"this can never be done, for {error}: {self!r}"
+            reason = f"invalid step {self!r}: {error}"
             raise ClusterError(reason) from None
 
     def begin(self, run: Run) -> None:
-        """Do it now, and have it mended when it is time."""
+        """Perform the step now, and schedule the end of a fault."""
         if self.do == "call":
             run.call(self.args[0], self.args[1], tuple(self.args[2:]), {})
             return
@@ -295,30 +297,37 @@ FAULTS = {
     "wipe": Fault("kill {0} and lose its disk", _wipe, 1, downs=True),
     "restart": Fault("restart {0}", _restart, 1),
     "pause": Fault("pause {0}", _pause, 1, downs=True),
-    "slow": Fault("what {0} sends and hears takes {1:g} s", _slow, 1, SECONDS),
+    "slow": Fault("delay messages from and to {0} by {1:g} s", _slow, 1, SECONDS),
     "clock": Fault("the clock of {0} runs {1:g} times as fast", _clock, 1, PACES),
     "cut": Fault("cut {0} off", _cut, None),
-    "mute": Fault("the others do not hear {0}", _mute, None),
-    "flap": Fault("cut {0} off, again and again", _flap, None),
-    "loss": Fault("{1:.0%} of messages get lost", _worse("loss"), much=ODDS),
+    "mute": Fault("drop messages from {0} to the others", _mute, None),
+    "flap": Fault("cut {0} off intermittently", _flap, None),
+    "loss": Fault("{1:.0%} of messages are lost", _worse("loss"), much=ODDS),
     "latency": Fault("messages take {1:g} s", _worse("latency"), much=SECONDS),
-    "duplication": Fault("{1:.0%} come twice", _worse("duplication"), much=ODDS),
-    "reordering": Fault("{1:.0%} are overtaken", _worse("reordering"), much=ODDS),
-    "corruption": Fault("{1:.0%} have a bit flipped", _worse("corruption"), much=ODDS),
+    "duplication": Fault(
+        "{1:.0%} of messages are duplicated", _worse("duplication"), much=ODDS
+    ),
+    "reordering": Fault(
+        "{1:.0%} of messages are reordered", _worse("reordering"), much=ODDS
+    ),
+    "corruption": Fault(
+        "{1:.0%} of messages have a bit flipped", _worse("corruption"), much=ODDS
+    ),
 }
-"""What may be done to a run besides calls."""
+"""The faults that a `Step` can inject."""
 
 
 class Chaos(msgspec.Struct, frozen=True, kw_only=True):
-    """What goes wrong by chance: how many of each of `FAULTS`, with limits.
+    """Random fault injection: how many faults of each kind in `FAULTS` a run gets.
 
     Parameters
     ----------
     lasts_s : float
-        How long each lasts at most, and a hundredth of it is as likely: what is over
-        before others notice finds other bugs than what they live with.
+        Maximum duration of a fault. Durations are log-uniform down to a hundredth of
+        this, because faults that peers never detect find other bugs than long ones.
     at_once : int
-        Nodes that may be down at a time: killed, wiped or paused.
+        Maximum number of nodes that are killed, wiped or paused at the same time. A
+        fault that would exceed it is skipped.
 
     Examples
     --------
@@ -347,19 +356,25 @@ class Chaos(msgspec.Struct, frozen=True, kw_only=True):
     at_once: int = 1
 
     def __post_init__(self) -> None:
-        *counts, lasts_s, _ = numbers = msgspec.structs.astuple(self)
-        is_whole = all(isinstance(one, int) for one in counts)
-        if not is_whole or min(numbers) < 0 or not 0 < lasts_s < inf:
-            given = ", ".join(
-                f"{k}={v!r}" for k, v in msgspec.structs.asdict(self).items() if v
-            )
+        for name, value in msgspec.structs.asdict(self).items():
+            if name == "lasts_s":
+                wanted = "a finite number above 0"
+                is_right = isinstance(value, Real) and 0 < float(value) < inf
+            else:
+                wanted = "an integer of at least 0"
+                is_right = isinstance(value, Integral) and int(value) >= 0
+            if not is_right:
+                reason = f"{name} of a Chaos must be {wanted}, not {brief(value)}"
+                raise ClusterError(reason)
+        if not self.at_once and (self.kill or self.wipe or self.pause):
             reason = (
-                f"chaos has 0 or more of each fault, for more than 0 s, not {given}"
+                "with at_once=0 no node may be down, so kill, wipe and pause would "
+                "never happen: pass at_once=1 or more"
             )
             raise ClusterError(reason)
 
     def steps(self, rng: Rng, nodes: int, until_s: float) -> Iterator[Step]:
-        """Yield faults; one for which too many nodes would be down is left out."""
+        """Draw the faults of one run, all of which end before `until_s`."""
         down: list[tuple[float, float, int]] = []
         for do, fault in FAULTS.items():
             for _ in range(getattr(self, do, 0)):
@@ -422,9 +437,9 @@ class Following:
 
 
 def follow(run: Run, steps: Iterable[Step]) -> Following:
-    """Do some steps to a run, each when it is time.
+    """Schedule steps in a run.
 
-    Raises `ClusterError` at once if one of them can never be done.
+    Raises `ClusterError` at once if one of them is invalid.
     """
     plan = sorted(steps, key=attrgetter("at_s"))
     for one in plan:

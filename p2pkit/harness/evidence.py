@@ -20,7 +20,7 @@ from types import CodeType, FrameType, FunctionType
 from typing import Any, NamedTuple
 
 from p2pkit.cluster.nemesis import Step
-from p2pkit.cluster.processes.wire import pack, unpack
+from p2pkit.cluster.processes.pickling import pack, unpack
 from p2pkit.core import LabError, Protocol
 from p2pkit.core.events import canonical
 from p2pkit.harness.parallel import spread

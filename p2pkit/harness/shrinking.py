@@ -94,7 +94,7 @@ class Shrinking:
         places = {node: place for place, node in enumerate(used)}
         steps = tuple(one.among(places) for one in case.steps)
         lucks = self.lucks()
-        for nodes in range(len(used), case.nodes):
+        for nodes in range(max(1, len(used)), case.nodes):
             if self.fails(lucks, steps=steps, nodes=nodes):
                 return
 

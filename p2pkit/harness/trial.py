@@ -26,7 +26,6 @@ import msgspec
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.nemesis import Chaos, Step
-from p2pkit.cluster.processes.wire import carry
 from p2pkit.core import Counters, CrashWarning, LabError, Rng
 from p2pkit.core.driver import patient_collector, seeded
 from p2pkit.faults import Link
@@ -345,11 +344,6 @@ class Trial:
         if parts:
             shared = spread(self._try, parts, most, here_too=True)
             yield from (found for _, found in shared)
-
-    def __getstate__(self) -> dict[str, Any]:
-        """Return the state for worker processes, with functions by value if needed."""
-        carry([*self.claims, *self.always, *self.calls.values(), self.client])
-        return vars(self)
 
     def _try(self, seeds: list[int]) -> list[_Summary]:
         found = []

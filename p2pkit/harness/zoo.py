@@ -188,6 +188,8 @@ def _meets(run: Any) -> Verdict:
 
 def _serves(run: Any) -> Verdict:
     """Whether each node gets all content that any node has added."""
+    if not any(one.outcome == "ok" for one in run.history):
+        run[0].add({"a": b"last"})  # otherwise there is nothing to check
     adds = [one for one in run.history if one.verb == "add" and one.outcome == "ok"]
     pairs = [(node, add) for node in range(len(run)) for add in adds]
     asked = [(node, "get", (add.result,)) for node, add in pairs]

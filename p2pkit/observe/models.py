@@ -21,7 +21,6 @@ from typing import Any, NamedTuple, Protocol
 
 from msgspec.structs import replace
 
-from p2pkit.core import LabError
 from p2pkit.observe.calls import Call, shown
 from p2pkit.observe.linearize import Action, Interval, Undecided, intervals, search
 from p2pkit.observe.values import copied, frozen
@@ -113,10 +112,10 @@ class Model(NamedTuple):
         found = self.step(copied(state), call)
         if not isinstance(found, (tuple, list)) or len(found) != 2:
             reason = (
-                f"the step function of a Model returned {shown(found)} for "
-                f"{call.said()}: return (whether the result is possible, next state)"
+                f"The step function of a Model returned {shown(found)} for "
+                f"{call.said()}: return (whether the result is possible, next state)."
             )
-            raise LabError(reason)
+            raise Undecided(reason)
         return found
 
 

@@ -1,7 +1,7 @@
 """Each consistency checker agrees with its definition, evaluated by brute force.
 
 Histories are recorded by a real `History` on a clock that mostly stands still, with
-values that are changed after the call. The definitions use the test's own event numbers.
+values that are changed after the call. The definitions use their own event numbers.
 """
 
 from __future__ import annotations
@@ -64,10 +64,15 @@ def random_history(rng):
         now_s += rng.random() < 0.25
         if len(ops) < size and (not pending or rng.random() < 0.4):
             verb = rng.choice(verbs)
-            old, new = rng.choice(written), len(written) if is_unique else rng.randrange(3)
+            old, new = (
+                rng.choice(written),
+                len(written) if is_unique else rng.randrange(3),
+            )
             numbers = {"read": (), "write": (new,), "cas": (old, new)}[verb]
             written += numbers[-1:]
-            op = Op(rng.randrange(2), verb, rng.choice(keys), (*map(shape, numbers),), event)
+            op = Op(
+                rng.randrange(2), verb, rng.choice(keys), (*map(shape, numbers),), event
+            )
             args, answer = deepcopy(op.values), Future()
             history.begin(op.node, verb, (op.key, *args), answer, now_s)
             for one in args:
@@ -123,14 +128,21 @@ def session(by_reading, same_client):
 
     def definition(first, ops):
         start = Op(0, "write", "", (first,), -1, -1, "ok")
-        writes = [start, *(x for x in ops if x.verb != "read" and x.result is not False)]
+        writes = [
+            start,
+            *(x for x in ops if x.verb != "read" and x.result is not False),
+        ]
         reads = [one for one in ops if (one.verb, one.outcome) == ("read", "ok")]
 
         def sources(read):
-            return [x for x in writes if x.values[-1] == read.result and x.begin < read.end]
+            return [
+                x for x in writes if x.values[-1] == read.result and x.begin < read.end
+            ]
 
         if by_reading:
-            lessons = [(x, min(w.begin for w in sources(x))) for x in reads if sources(x)]
+            lessons = [
+                (x, min(w.begin for w in sources(x))) for x in reads if sources(x)
+            ]
         else:
             acknowledged = [x for x in writes[1:] if x.verb == "write" or x.result]
             lessons = [(one, one.begin) for one in acknowledged]
@@ -167,7 +179,9 @@ CHECKERS = {
 }
 
 
-@pytest.mark.parametrize("size", [1000, pytest.param(10_000, marks=pytest.mark.thorough)])
+@pytest.mark.parametrize(
+    "size", [1000, pytest.param(10_000, marks=pytest.mark.thorough)]
+)
 def test_checkers_agree_with_brute_force(size):
     outcomes = Counter()
     for seed in range(size):

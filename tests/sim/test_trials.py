@@ -2,11 +2,9 @@
 
 import re
 import time
-from itertools import combinations, pairwise, permutations
+from itertools import pairwise
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from benchmarks import seeds
 from p2pkit import Cluster

@@ -210,7 +210,7 @@ def test_a_property_that_returns_no_truth_value_is_an_error(where, claim):
 
 def test_a_finding_and_a_wait_count_as_truth_values():
     assert trial(claims=[lambda run: run.wait_until(lambda _: True)]).play(0).holds
-    assert trial(claims=[lambda run: Finding("p", holds=False)]).play(0).wrong
+    assert trial(claims=[lambda run: Finding("p", 0.0)]).play(0).wrong
 
 
 def test_invariants_are_sampled_on_real_sockets():
@@ -309,6 +309,12 @@ def test_an_incomplete_history_is_inconclusive(monkeypatch, tmp_path):
         assert "history is incomplete" in linearizable(Register(0))(run).detail
 
 
+def test_a_model_that_returns_no_pair_accuses_no_protocol():
+    played = trial(claims=linearizable(Model(0, lambda state, call: True))).play(0)
+
+    assert "step function of a Model returned True" in played.undecided[0].detail
+
+
 def yields_a_number(rng):
     yield 5
 
@@ -343,7 +349,6 @@ def yields_a_number(rng):
         (lambda: linearizable(Register), "a model such as Register"),
         (lambda: linearizable(key=0), "must be functions"),
         (lambda: linearizable(Model(0, None)), "step must be a function"),
-        (lambda: trial(claims=linearizable(Model(0, lambda *_: 1))).play(0), "step"),
         (lambda: last_write(Model(0, max)), "takes a Register"),
         (lambda: converges("read"), "takes a function"),
         (lambda: budget(), "without limits"),
