@@ -7,10 +7,13 @@ from __future__ import annotations
 
 import ast
 import html
+import inspect
+import tokenize
 from importlib.util import find_spec
 from pathlib import Path
 
 from p2pkit.core import LabError
+from p2pkit.protocols.registry import FILE_AND_CLASS, PROTOCOLS, find
 
 ROOM = "p2pkit.protocols"
 PAPER = "font-family: monospace; color: #222; background: #f8f8f8; padding: 4px 8px"
@@ -73,7 +76,8 @@ def listing(name: str, part: str | None = None) -> Listing:
     ----------
     name : str
         A module below `p2pkit.protocols`, such as ``kademlia.lookup``; a full name
-        such as ``p2pkit.core.requests`` shows any other module of the kit.
+        such as ``p2pkit.core.requests`` shows any other module of the kit. The name of
+        a registered protocol, or ``FILE.py:Class``, shows that class.
     part : str, optional
         A class, function or method in it, such as ``Lookup.next``.
 
@@ -82,11 +86,17 @@ def listing(name: str, part: str | None = None) -> Listing:
     LabError
         If there is no such module or part; the sentence lists what there is.
     """
-    path = _path_of(name)
-    source = path.read_text("utf-8")
+    path, whole = _path_of(name), ""
+    if path is None:
+        path, whole = _class_of(name)
+        part = part or whole
+    with tokenize.open(path) as file:
+        source = file.read()
     if part is None:
         return Listing(name, path, 1, source)
     parts = _parts(ast.parse(source))
+    if part not in parts and f"{whole}.{part}" in parts:
+        part = f"{whole}.{part}"
     if part not in parts:
         reason = f"{name} has no {part!r}; it has {', '.join(parts) or 'no parts'}"
         raise LabError(reason)
@@ -95,17 +105,24 @@ def listing(name: str, part: str | None = None) -> Listing:
     return Listing(f"{name}: {part}", path, first, "\n".join(lines) + "\n")
 
 
-def _path_of(name: str) -> Path:
+def _path_of(name: str) -> Path | None:
     full = name if name.startswith("p2pkit.") else f"{ROOM}.{name}"
     is_dotted_name = all(piece.isidentifier() for piece in full.split("."))
     try:
         found = find_spec(full) if is_dotted_name else None
     except ModuleNotFoundError:
         found = None
-    if found is None or found.origin is None:
-        reason = f"there is no listing {name!r}; there are {', '.join(_known())}"
+    return Path(found.origin) if found and found.origin else None
+
+
+def _class_of(name: str) -> tuple[Path, str]:
+    """Return the file and the class name of a registered protocol or FILE.py:Class."""
+    if name not in PROTOCOLS and not FILE_AND_CLASS.fullmatch(name):
+        known = ", ".join(dict.fromkeys([*_known(), *PROTOCOLS]))
+        reason = f"there is no listing {name!r}; there are {known}"
         raise LabError(reason)
-    return Path(found.origin)
+    kind = find(name)[1]
+    return Path(inspect.getfile(kind)), kind.__qualname__
 
 
 def _known() -> list[str]:

@@ -31,6 +31,9 @@ app = typer.Typer(
 
 app.add_typer(labs)
 
+ProtocolName = Annotated[
+    str, typer.Argument(help="Such as kademlia, or FILE.py:Class for your own.")
+]
 Bootstrap = Annotated[
     list[str] | None,
     typer.Option("--bootstrap", "-b", metavar="HOST:PORT", help="A node to join by."),
@@ -124,27 +127,38 @@ def rack(
 @app.command()
 @guarded
 def demo(
-    protocol: Annotated[str, typer.Argument()] = "kademlia",
-    nodes: Annotated[int, typer.Option(min=1, max=2000)] = 32,
+    protocol: ProtocolName = "kademlia",
+    nodes: Annotated[
+        int | None, typer.Option(min=1, max=2000, help="Default: the scene's own.")
+    ] = None,
     processes: Annotated[int, typer.Option(min=1, max=64)] = 2,
-    seed: Annotated[int, typer.Option(help="Decides ids and chance.")] = 7,
+    seed: Annotated[int, typer.Option(help="The random seed.")] = 7,
     seconds: Annotated[
         float | None, typer.Option(min=0, help="End after so long; else at Ctrl-C.")
     ] = None,
     browser: Annotated[
         bool, typer.Option("--browser/--no-browser", help="Open the page.")
     ] = True,
+    virtual: Annotated[
+        bool, typer.Option("--virtual", help="Use virtual time, which can be rewound.")
+    ] = False,
 ) -> None:
-    """Run a cluster of real processes with its overlay in the browser."""
-    from p2pkit.cli.node import run_demo
+    """Watch a protocol at work on real processes, in the browser.
 
-    run_demo(protocol, nodes, processes, seed, seconds, browser=browser)
+    With --seconds, the last line is JSON: the operations that completed and failed,
+    and the nodes that crashed.
+    """
+    from p2pkit.cli.demo import run_demo
+
+    run_demo(
+        protocol, nodes, processes, seed, seconds, browser=browser, virtual=virtual
+    )
 
 
 @app.command()
 @guarded
 def node(
-    protocol: Annotated[str, typer.Argument(help="Such as kademlia.")],
+    protocol: ProtocolName,
     listen: Annotated[str, typer.Option(metavar="HOST:PORT", help="Own address.")],
     bootstrap: Bootstrap = None,
     node_id: Annotated[
@@ -153,7 +167,7 @@ def node(
     k: BucketSize = None,
     settings: Settings = None,
     seed: Annotated[
-        int | None, typer.Option(help="Decides id and chance; else random.")
+        int | None, typer.Option(help="The random seed; else random.")
     ] = None,
     share: Annotated[
         list[Path] | None,
@@ -260,7 +274,7 @@ def play(
 @app.command(context_settings={"ignore_unknown_options": True})
 @guarded
 def call(
-    protocol: Annotated[str, typer.Argument(help="Such as kademlia.")],
+    protocol: ProtocolName,
     verb: Annotated[str, typer.Argument(help="Such as put, get or lookup.")],
     args: Annotated[
         list[str] | None,
@@ -291,7 +305,7 @@ def call(
 def capture(
     context: typer.Context,
     protocol: Annotated[
-        str | None, typer.Argument(help="Such as kademlia: a cluster is made of it.")
+        str | None, typer.Argument(help="Such as kademlia, or FILE.py:Class.")
     ] = None,
     verb: Annotated[
         str | None, typer.Argument(help="What one node is asked to do, such as put.")
@@ -306,7 +320,7 @@ def capture(
         str, typer.Option(help="host or private: the latter needs no rights.")
     ] = "host",
     source: Annotated[str, typer.Option(help="auto, ring, dumpcap or tap.")] = "auto",
-    seed: Annotated[int, typer.Option(help="Decides ids and chance.")] = 7,
+    seed: Annotated[int, typer.Option(help="The random seed.")] = 7,
     strict: Strict = False,
     overwrite: Overwrite = False,
 ) -> None:

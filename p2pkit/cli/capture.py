@@ -12,8 +12,9 @@ from pathlib import Path
 from typing import Any
 
 from p2pkit.cli.guard import say
-from p2pkit.cli.node import arguments, proper_name, protocol_named, to_json, verb_named
+from p2pkit.cli.node import arguments, to_json, verb_named
 from p2pkit.core import LocalProtocolError
+from p2pkit.protocols.registry import find
 
 LIMIT_BYTES = 1 << 30
 OF_CLUSTERS = ("nodes", "processes", "network", "seed", "strict")
@@ -48,7 +49,7 @@ def capture_cluster(
     from p2pkit.cluster import Cluster
     from p2pkit.observe.capture.packets import require_place
 
-    kind, name = protocol_named(plan.protocol), proper_name(plan.protocol)
+    name, kind = find(plan.protocol)
     args = [] if verb is None else arguments(verb_named(name, kind, verb), texts)
     path = out or Path(f"{name}.pcapng")
     require_place(path, overwrite=plan.overwrite)  # before all nodes are started

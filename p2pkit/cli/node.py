@@ -3,22 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-import difflib
 import inspect
 import ipaddress
 import json
 import re
 import secrets
-import shlex
 import signal
-import threading
 import types
 import typing
-import webbrowser
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, replace
-from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, get_args, get_origin, get_type_hints
 
@@ -41,6 +36,8 @@ from p2pkit.core import (
     parse_address,
 )
 from p2pkit.core.context import is_verb, verbs_of
+from p2pkit.protocols.registry import describe, find, load
+from p2pkit.protocols.registry import proper_name as proper_name
 
 if TYPE_CHECKING:
     from p2pkit.net.node import NetNode
@@ -93,32 +90,8 @@ class NodePlan:
 
 
 def protocol_named(name: str) -> type[Any]:
-    """Return the protocol class of that name, or say which there are."""
-    from p2pkit.protocols import PROTOCOLS
-
-    found: type[Any] = PROTOCOLS[proper_name(name)]
-    return found
-
-
-def proper_name(name: str) -> str:
-    """Return what the command line calls a protocol: ``AntiEntropy``: anti-entropy.
-
-    Raises `LocalProtocolError` if there is no such protocol.
-    """
-    from p2pkit.protocols import PROTOCOLS
-
-    known = {_plain(one): one for one in PROTOCOLS}
-    if _plain(name) in known:
-        return known[_plain(name)]
-    near = difflib.get_close_matches(_plain(name), known, 1)
-    asked = f"do you mean {known[near[0]]}? There" if near else "there"
-    names = ", ".join(sorted(PROTOCOLS))
-    reason = f"there is no protocol {name!r}; {asked} are {names}"
-    raise LocalProtocolError(reason)
-
-
-def _plain(name: str) -> str:
-    return name.lower().replace("-", "").replace("_", "")
+    """Return the class for a registered name or ``FILE.py:Class``."""
+    return find(name)[1]
 
 
 def require_loopback(address: Address) -> None:
@@ -137,22 +110,10 @@ def near(contacts: Sequence[Address]) -> Address:
 
 
 Service = Callable[["NetNode"], AbstractAsyncContextManager[dict[str, Any]]]
-"""What runs beside a node; it yields the line that follows ``ready``, if any."""
+"""What runs beside a node; it yields the line that follows ``ready``, if any.
 
-SERVICES = {
-    "bitcoin": "bitcoin",
-    "bittorrent": "torrent",
-    "stream": "stream",
-    "updates": "updates",
-    "ipfs": "ipfs",
-    "boinc": "boinc",
-    "crdt": "storage",
-    "dynamo": "storage",
-    "storage": "storage",
-}
-"""By protocol, the module here whose ``prepare(plan, **options)`` returns its service.
-
-Its parameters are the options of ``p2pkit node`` that the protocol takes.
+A protocol's description names a ``prepare(plan, **options)`` that returns it; its
+parameters are the options of ``p2pkit node`` that the protocol takes.
 """
 
 
@@ -169,9 +130,8 @@ def run_node(
 
 def _service(plan: NodePlan, options: dict[str, Any]) -> Service:
     """Return what the options ask for; what is wrong with them is said at once."""
-    prepare = _share_files
-    if module := SERVICES.get(proper_name(plan.protocol)):
-        prepare = import_module(f"p2pkit.cli.{module}").prepare
+    declared = describe(plan.protocol_class).service
+    prepare: Callable[..., Service] = load(declared, "the service") or _share_files
     for name in options:
         if name not in inspect.signature(prepare).parameters:
             reason = f"{plan.protocol} has no use for --{name}: leave it out"
@@ -413,73 +373,6 @@ def _require_neighbors(protocol: Any, plan: NodePlan) -> None:
             f"nobody answered at {asked}: check that a {plan.protocol} node is there"
         )
         raise RequestTimeout(reason)
-
-
-# `p2pkit demo`: a cluster of real processes, and its overlay in the browser.
-
-EXAMPLES = ("put", "film", "publish", "refresh", "broadcast", "list_members", "sample")
-"""What a guest may try: the first of these verbs that a protocol has."""
-
-TELLING = frozenset({"put", "film", "publish", "broadcast"})
-"""Of these, what is heard by others only while the guest stays."""
-
-STAY_S = 3
-"""Seconds in which a guest's news is on its way: some rounds of any protocol here."""
-
-
-def run_demo(
-    protocol: str,
-    nodes: int,
-    processes: int,
-    seed: int,
-    seconds: float | None,
-    *,
-    browser: bool,
-) -> None:
-    """Run until `seconds` are over, or a signal comes."""
-    from p2pkit.cluster import Cluster
-    from p2pkit.view import watch
-    from p2pkit.view.live import has_screen
-
-    kind, name = protocol_named(protocol), proper_name(protocol)
-    ended = threading.Event()
-    signal.signal(signal.SIGTERM, lambda *_: ended.set())
-    count = min(processes, nodes)
-    with Cluster(kind, nodes=nodes, processes=count, seed=seed) as cluster:
-        cluster.wait_ready()
-        with watch(cluster, where="browser", show=False) as view:
-            what = f"{_many(nodes, f'{name} node')} in {_many(count, 'process')}"
-            say(f"{what}: {view.url}")
-            say(f"Join them: {invitation(name, cluster[0].address)}")
-            say("Ctrl-C ends them.")
-            if browser and view.url and has_screen():
-                webbrowser.open(view.url)
-            ended.wait(seconds)
-
-
-def invitation(protocol: str, address: Address) -> str:
-    """Return a command by which somebody in another terminal takes part.
-
-    `protocol`: one of the command line's names. `address`: a node to join by.
-    """
-    words = example_of(protocol_named(protocol))
-    at = ["--bootstrap", format_address(address)]
-    return shlex.join(["p2pkit", "call", protocol, *words, *at])
-
-
-def example_of(kind: type[Any]) -> list[str]:
-    """Return a verb of a protocol with arguments, and how long to stay, as typed."""
-    verb = next((one for one in EXAMPLES if hasattr(kind, one)), "neighbors")
-    method = getattr(kind, verb)
-    parameters = list(inspect.signature(method).parameters.values())[1:]  # not self
-    needed = ["hello" for one in parameters if one.default is one.empty]
-    stays = verb in TELLING and not ends_later(method)
-    return [verb, *needed, *(["--stay", str(STAY_S)] if stays else [])]
-
-
-def _many(count: int, what: str) -> str:
-    plural = f"{what}es" if what.endswith("s") else f"{what}s"
-    return f"{count} {what if count == 1 else plural}"
 
 
 # Values: what is typed on a command line, and what is printed as JSON.

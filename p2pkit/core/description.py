@@ -247,8 +247,8 @@ class Description:
         ``prepare(plan, **options)`` returns what ``p2pkit node`` runs beside the node.
     wire : Wire, optional
         Classifies captured messages faster than the codec, which is the default.
-    layers : Layers, optional
-        Its scapy layers.
+    layers : type or Layers, optional
+        Its scapy layer; `Layers` if datagrams and streams have different ones.
     trial : Trial, optional
         Its fault-injection test, for ``p2pkit test``.
     recovery : function, optional

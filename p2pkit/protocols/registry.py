@@ -12,11 +12,14 @@ import sys
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import cache
-from importlib import import_module
+from importlib import import_module, invalidate_caches
+from importlib.util import find_spec
+from pathlib import Path
 from pkgutil import resolve_name
-from typing import TYPE_CHECKING, Any
+from types import ModuleType
+from typing import TYPE_CHECKING, Any, Literal
 
-from p2pkit.core import LocalProtocolError
+from p2pkit.core import Crashed, LocalProtocolError
 
 if TYPE_CHECKING:
     from p2pkit.core.description import Description, Table
@@ -58,6 +61,8 @@ BUILT_IN = {
 descriptions in ``DESCRIPTIONS``, which keeps them out of the listings."""
 
 PACKAGE = "p2pkit.protocols"
+
+FILE_AND_CLASS = re.compile(r"(.+\.py)(?::(\w*))?")
 
 FOLDERS = frozenset(one.partition(":")[0] for one in BUILT_IN.values())
 
@@ -115,9 +120,13 @@ def load(value: Any, what: str) -> Any:
         raise LocalProtocolError(reason) from error
 
 
+def _is_protocol(found: Any) -> bool:
+    return isinstance(found, type) and hasattr(found, "codec")
+
+
 def require_protocol(found: Any, where: str) -> type[Any]:
     """Return `found` if it is a protocol class; raise `LocalProtocolError` if not."""
-    if not (isinstance(found, type) and hasattr(found, "codec")):
+    if not _is_protocol(found):
         reason = (
             f"{where} is not a protocol: name a class that derives from "
             "p2pkit.core.Protocol and has a codec"
@@ -149,6 +158,59 @@ def proper_name(name: str) -> str:
         "for your own, write FILE.py:Class"
     )
     raise LocalProtocolError(reason)
+
+
+def find(name: str) -> tuple[str, type[Any]]:
+    """Return the proper name and the class for a registered name or ``FILE.py:Class``.
+
+    Raises `LocalProtocolError` if there is no such protocol.
+    """
+    if not (in_file := FILE_AND_CLASS.fullmatch(name)):
+        name = proper_name(name)
+        return name, PROTOCOLS[name]
+    file, kind = in_file.groups()
+    module = _import_file(Path(file).expanduser())
+    if kind and hasattr(module, kind):
+        return kind, require_protocol(getattr(module, kind), name)
+    own = [
+        one.__name__
+        for one in vars(module).values()
+        if _is_protocol(one) and one.__module__ == module.__name__
+    ]
+    if not kind and len(own) == 1:
+        return own[0], getattr(module, own[0])
+    choices = " or ".join(f"{file}:{one}" for one in own)
+    problem = f"{file} has no class {kind}" if kind else f"name a class of {file}"
+    remedy = f"write {choices}" if own else "it defines no Protocol with a codec"
+    reason = f"{problem}: {remedy}"
+    raise LocalProtocolError(reason)
+
+
+def _import_file(path: Path) -> ModuleType:
+    """Import a file as Python would from its folder, so host processes can too."""
+    if not path.is_file():
+        reason = f"there is no file {path}: check the path in FILE.py:Class"
+        raise LocalProtocolError(reason)
+    folder = str(path.absolute().parent)
+    sys.path.insert(0, folder)
+    invalidate_caches()
+    origin = None
+    if "." not in path.stem and path.stem != "__main__":
+        origin = getattr(find_spec(path.stem), "origin", None)
+    if origin is None or Path(origin).resolve() != path.resolve():
+        sys.path.remove(folder)
+        reason = (
+            f"cannot import {path}: the module name {path.stem!r} is taken or invalid; "
+            "rename the file"
+        )
+        raise LocalProtocolError(reason)
+    try:
+        return import_module(path.stem)
+    except Exception as error:  # the file may raise anything
+        failed = Crashed.of(error)
+        where = "" if isinstance(error, SyntaxError) else f", {failed.where}"
+        reason = f"cannot import {path}: {failed.error}{where.rstrip(', ')}"
+        raise LocalProtocolError(reason) from error
 
 
 def _plain(name: str) -> str:
@@ -224,6 +286,23 @@ def describe(kind: type[Any]) -> Description:
     return replace(
         found, title=title or kind.__name__, summary=found.summary or first_line
     )
+
+
+def for_codec(kind: type[Any], field: Literal["wire", "layers"]) -> Any:
+    """Return the wire or the layers declared for a class's codec; None if none are.
+
+    A class that borrows the codec of one of the kit's protocols gets that protocol's.
+    """
+    codec = type(kind.codec)
+    # A derived codec may name types differently, but its bytes have the same layers.
+    codecs = codec.__mro__ if field == "layers" else (codec,)
+    candidates = [declared(kind)]
+    candidates += (it for one in codecs for it in described_in(one.__module__).items())
+    for owner, description in candidates:
+        value = getattr(description, field)
+        if value is not None and type(getattr(owner, "codec", None)) in codecs:
+            return load(value, f"the {field} of {kind.__name__}")
+    return None
 
 
 def tables_of(node: Any) -> Iterator[Table]:

@@ -21,7 +21,7 @@ from p2pkit.observe.capture.reading import CARRIED, Datagrams, Reading, types_co
 from p2pkit.observe.capture.streams import Connection, Said, read_streams
 from p2pkit.observe.capture.stretches import Stretches
 from p2pkit.observe.capture.wires import Types, wire_of
-from p2pkit.observe.capture.wires.wire import CUT, MALFORMED
+from p2pkit.observe.capture.wires.wire import UNREAD
 from p2pkit.observe.frames import Flight, decoded
 
 if TYPE_CHECKING:
@@ -355,7 +355,7 @@ class Conversation:
         readable = [
             messages.data(index)
             for index in ending
-            if messages.types.name(index) not in (CUT, MALFORMED)
+            if messages.types.name(index) not in UNREAD
         ]
         if codec is not None and readable:
             return "\n".join(_decoded(data, codec) for data in readable)

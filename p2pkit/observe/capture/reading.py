@@ -27,7 +27,7 @@ from p2pkit.observe.capture.headers import (
 from p2pkit.observe.capture.links import NOT_IP, UNKNOWN_LINK
 from p2pkit.observe.capture.stretches import Stretches
 from p2pkit.observe.capture.wires import Types, Wire, guess, krpc, wire_of
-from p2pkit.observe.capture.wires.wire import CUT
+from p2pkit.observe.capture.wires.wire import CUT, UNKNOWN_PROTOCOL
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -166,6 +166,9 @@ class Reading:
             for wire, spoken in self._spoken(some):
                 protocols.codes[spoken.packet] = protocols.code(wire.name)
                 kinds.put(spoken.packet, _types_of(spoken, wire))
+                if wire.codec is None:
+                    unknown = kinds.codes[spoken.packet] == kinds.code(UNKNOWN_PROTOCOL)
+                    protocols.codes[spoken.packet[unknown]] = protocols.code("unknown")
                 if wire.name == "krpc":
                     dht.append(spoken)
         return protocols, kinds, self._answers(dht, kinds)

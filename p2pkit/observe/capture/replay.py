@@ -14,7 +14,7 @@ import numpy as np
 
 from p2pkit.core import Address
 from p2pkit.observe.capture.messages import Messages
-from p2pkit.observe.capture.wires.wire import CUT, MALFORMED
+from p2pkit.observe.capture.wires.wire import UNREAD
 from p2pkit.observe.frames import Film, Flight, Frame, Link, Mark, NodeFrame
 
 FRAMES = 400
@@ -29,7 +29,7 @@ def flights(messages: Messages) -> list[Flight]:
     found = []
     for index, at_s in enumerate(messages.at_s.tolist()):
         kind = messages.types.name(index)
-        is_read = kind not in (CUT, MALFORMED)
+        is_read = kind not in UNREAD
         found.append(
             Flight(
                 at_s,

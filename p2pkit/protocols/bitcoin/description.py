@@ -91,7 +91,7 @@ DESCRIPTIONS = {
         tables=_tables,
         colors=("Block", "Transaction", "Inv", "GetData", "Headers"),
         service="p2pkit.cli.bitcoin:prepare",
-        wire="p2pkit.observe.capture.wires.numbered:BITCOIN",
+        wire="p2pkit.observe.capture.wires.bitcoin:WIRE",
         layers="p2pkit.observe.capture.layers.bitcoin:Bitcoin",
     )
 }

@@ -189,7 +189,8 @@ _TRACKER = Description(
     scene=Scene(protocol=Announcer),
     tables=_tracker_tables,
     colors=("Announce", "Announced", "Connect", "Connected"),
-    wire="p2pkit.observe.capture.wires.numbered:TRACKER",
+    wire="p2pkit.observe.capture.wires.bittorrent:TRACKER",
+    layers="scapy.packet:Raw",
 )
 
 DESCRIPTIONS = {
@@ -213,7 +214,7 @@ DESCRIPTIONS = {
         tables=_tables,
         colors=("Request", "Piece", "Choke", "Unchoke"),
         service="p2pkit.cli.torrent:prepare",
-        wire="p2pkit.observe.capture.wires.numbered:BITTORRENT",
+        wire="p2pkit.observe.capture.wires.bittorrent:WIRE",
         layers="p2pkit.observe.capture.layers.bittorrent:BitTorrent",
     ),
     Tracker: _TRACKER,

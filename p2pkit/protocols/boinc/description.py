@@ -85,6 +85,7 @@ DESCRIPTIONS = {
         tables=_tables,
         colors=("Request", "Response"),
         service="p2pkit.cli.boinc:prepare",
-        wire="p2pkit.observe.capture.wires.numbered:BOINC",
+        wire="p2pkit.observe.capture.wires.boinc:WIRE",
+        layers="scapy.packet:Raw",
     )
 }

@@ -74,7 +74,7 @@ DESCRIPTIONS = {
         ),
         tables=_tables,
         colors=("Find", "Found", "Get", "Piece"),
-        wire="p2pkit.observe.capture.wires.numbered:NAPSTER",
+        wire="p2pkit.observe.capture.wires.napster:WIRE",
         layers="p2pkit.observe.capture.layers.napster:Napster",
     )
 }

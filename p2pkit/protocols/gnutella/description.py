@@ -88,7 +88,7 @@ _GNUTELLA = Description(
     tables=_tables,
     colors=("Query", "QueryHit", "Ping", "Pong"),
     wire="p2pkit.observe.capture.wires.gnutella:WIRE",
-    layers="p2pkit.observe.capture.layers.gnutella:Gnutella",
+    layers="p2pkit.observe.capture.layers.gnutella:LAYERS",
 )
 
 DESCRIPTIONS = {

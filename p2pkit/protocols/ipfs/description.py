@@ -77,6 +77,7 @@ DESCRIPTIONS = {
         tables=_tables,
         colors=("Noise",),
         service="p2pkit.cli.ipfs:prepare",
-        wire="p2pkit.observe.capture.wires.numbered:LIBP2P",
+        wire="p2pkit.observe.capture.wires.libp2p:WIRE",
+        layers="scapy.packet:Raw",
     )
 }

@@ -97,7 +97,7 @@ _SWIM = Description(
     scene=Scene(_probe_or_crash, nodes=12, min_nodes=3),
     tables=_tables,
     colors=("Ping", "Ack", "IndirectPing", "Suspect", "Dead", "Compound"),
-    wire="p2pkit.observe.capture.wires.numbered:MEMBERLIST",
+    wire="p2pkit.observe.capture.wires.memberlist:WIRE",
     layers="p2pkit.observe.capture.layers.memberlist:Memberlist",
 )
 

@@ -138,7 +138,8 @@ DESCRIPTIONS = {
         scene=Scene(protocol=Phone),
         tables=_server_tables,
         colors=("Binding", "Allocate", "SendIndication", "DataIndication"),
-        wire="p2pkit.observe.capture.wires.numbered:STUN",
+        wire="p2pkit.observe.capture.wires.stun:WIRE",
+        layers="scapy.packet:Raw",
     ),
     Phone: Description(
         title="NAT traversal with STUN and TURN",

@@ -3,7 +3,8 @@ import shlex
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.cli.node import NodePlan, example_of, invitation, run_call
+from p2pkit.cli.demo import example_of, invitation
+from p2pkit.cli.node import NodePlan, run_call
 from p2pkit.protocols import PROTOCOLS
 from tests.sizes import large
 

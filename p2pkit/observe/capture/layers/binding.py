@@ -28,26 +28,10 @@ from scapy.utils import EDecimal
 
 from p2pkit.core import LocalProtocolError, MsgpackCodec, parse_address
 from p2pkit.observe.capture.files import ints
-from p2pkit.observe.capture.layers.bitcoin import Bitcoin
-from p2pkit.observe.capture.layers.bittorrent import BitTorrent
-from p2pkit.observe.capture.layers.gnutella import Gnutella
 from p2pkit.observe.capture.layers.kit import frame_of, layers_for
-from p2pkit.observe.capture.layers.krpc import KRPC
-from p2pkit.observe.capture.layers.memberlist import Memberlist
-from p2pkit.observe.capture.layers.napster import Napster
 from p2pkit.observe.capture.links import IPV4, IPV6, read_links
 from p2pkit.observe.capture.stretches import Stretches
-from p2pkit.protocols import named
-from p2pkit.protocols.bitcoin.wire import BitcoinCodec
-from p2pkit.protocols.bittorrent.messages import PeerCodec
-from p2pkit.protocols.bittorrent.tracker import TrackerCodec
-from p2pkit.protocols.boinc.wire import BoincCodec
-from p2pkit.protocols.central_index.messages import NapsterCodec
-from p2pkit.protocols.gnutella.wire import GnutellaCodec
-from p2pkit.protocols.kademlia.krpc import KrpcCodec
-from p2pkit.protocols.libp2p.multistream import Libp2pCodec
-from p2pkit.protocols.swim.wire import MemberlistCodec
-from p2pkit.protocols.traversal.stun import StunCodec
+from p2pkit.protocols.registry import for_codec, named
 
 if TYPE_CHECKING:
     from p2pkit.observe.capture.packets import Note, Packets
@@ -64,46 +48,31 @@ class Layers:
     mostly_streams: bool = False
 
 
-_BY_CODEC: dict[type, Layers] = {
-    BitcoinCodec: Layers(Bitcoin, Bitcoin),
-    KrpcCodec: Layers(KRPC, KRPC),
-    MemberlistCodec: Layers(Memberlist, Memberlist),
-    GnutellaCodec: Layers(Gnutella, Gnutella, mostly_streams=True),
-    Libp2pCodec: Layers(Raw, Raw),  # two lines of text, then ciphertext
-    BoincCodec: Layers(Raw, Raw),
-    NapsterCodec: Layers(Napster, Napster),
-    PeerCodec: Layers(BitTorrent, BitTorrent),
-    StunCodec: Layers(Raw, Raw),  # Wireshark takes it apart
-    TrackerCodec: Layers(Raw, Raw),  # text; scapy's own layer binds itself to ports
-}
+_REGISTERED: dict[type, Layers] = {}
 
 
 def register(codec_class: type, layers: Layers) -> None:
-    """Say which layers a wire has that was written after these.
+    """Set the layers of a codec at run time, instead of in a protocol's description."""
+    _REGISTERED[codec_class] = layers
 
-    `codec_class`: the class of the codec that its protocols name. `layers`: what reads
-    it.
-    """
-    _BY_CODEC[codec_class] = layers
+
+def _known_layers(protocol_class: Any) -> Layers | None:
+    codec = protocol_class.codec
+    given = (one for kind, one in _REGISTERED.items() if isinstance(codec, kind))
+    found = next(given, None) or for_codec(protocol_class, "layers")
+    if found is None and isinstance(codec, MsgpackCodec):
+        message = layers_for(protocol_class.__name__, *codec.types)
+        return Layers(message, frame_of(message))
+    return Layers(found, found) if isinstance(found, type) else found
 
 
 def layers_of(protocol_class: Any) -> Layers:
-    """Return the layers of a protocol, by the codec it names.
-
-    Raises `LocalProtocolError` if nobody has registered any for it.
-    """
-    codec = protocol_class.codec
-    if isinstance(codec, MsgpackCodec):
-        message = layers_for(protocol_class.__name__, *codec.types)
-        return Layers(message, frame_of(message))
-    found = next(
-        (one for kind, one in _BY_CODEC.items() if isinstance(codec, kind)), None
-    )
-    if found is None:
+    """Return the scapy layers of a protocol; raise `LocalProtocolError` without any."""
+    if (found := _known_layers(protocol_class)) is None:
         reason = (
-            f"there is no scapy layer for {type(codec).__name__}, which "
-            f"{protocol_class.__name__} speaks: write one and give it to "
-            "p2pkit.observe.capture.layers.register(codec_class, Layers(...))"
+            f"there is no scapy layer for {type(protocol_class.codec).__name__}, which "
+            f"{protocol_class.__name__} speaks: write one and name it in the class's "
+            "Description(layers=...)"
         )
         raise LocalProtocolError(reason)
     return found
@@ -264,7 +233,7 @@ def protocol_of(note: Note) -> Any:
     """Return the class that nodes of a capture ran; None if it is not known here.
 
     A file must not have modules loaded, so only what has been loaded is looked at: the
-    protocols of the kit, and classes of this session.
+    registered protocols, and classes of this session.
     """
     module, _, name = note.protocol.rpartition(".")
     found = named(note.protocol) or getattr(sys.modules.get(module), name, None)
@@ -317,4 +286,4 @@ def _bound(packets: Packets) -> Binding | None:
     if packets.note is None or (spoken := protocol_of(packets.note)) is None:
         return None
     ports = {parse_address(one)[1] for one in packets.note.names.values()}
-    return keep_bound(packets, ports, layers_of(spoken))
+    return keep_bound(packets, ports, _known_layers(spoken) or Layers(Raw, Raw))

@@ -37,6 +37,7 @@ from scapy.fields import (
 )
 from scapy.packet import Packet, bind_layers
 
+from p2pkit.observe.capture.layers.binding import Layers
 from p2pkit.observe.capture.layers.kit import StreamLayer
 from p2pkit.protocols.gnutella.wire import BARE, OPENERS, end_of_head
 
@@ -351,3 +352,6 @@ for _type, _class in (
     (0x80, GnutellaQuery), (0x81, GnutellaQueryHit),
 ):  # fmt: skip
     bind_layers(Gnutella, _class, PayloadType=_type)
+
+
+LAYERS = Layers(Gnutella, Gnutella, mostly_streams=True)

@@ -1,8 +1,7 @@
 """Wires: what the bytes of each protocol look like to somebody outside.
 
-``wire`` says what a wire is and which protocol speaks which; the others name the types
-of many messages at once, without decoding them: ``krpc``, ``gnutella``, ``numbered``,
-and ``types`` those of the kit itself.
+``wire`` defines a wire and finds that of a protocol. Each other module classifies the
+messages of one wire format in bulk; ``types`` does so for the kit's msgpack format.
 """
 
 from p2pkit.observe.capture.wires.types import Types

@@ -10,6 +10,7 @@ import numpy as np
 from p2pkit.observe.capture.files import Mask
 from p2pkit.observe.capture.stretches import Stretches
 from p2pkit.observe.capture.wires.types import UNKNOWN, Types
+from p2pkit.observe.capture.wires.wire import Wire
 
 KINDS = {
     0x00: "Ping", 0x01: "Pong", 0x02: "Bye", 0x31: "Vendor", 0x32: "Vendor",
@@ -56,3 +57,8 @@ def types(payload: Stretches) -> Types:
     for begin in HTTP_BEGINS:
         found.codes[~has_header & payload.starts_with(begin)] = found.code(HTTP)
     return found
+
+
+WIRE = Wire(
+    "gnutella", look=types, mark=looks_like, opening=b"GNUTELLA/0.6 200 OK\r\n\r\n"
+)

@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 from p2pkit.observe.capture.files import Ints, Mask, chunks
 from p2pkit.observe.capture.stretches import Stretches
 from p2pkit.observe.capture.wires.types import UNKNOWN, Types
+from p2pkit.observe.capture.wires.wire import Wire
 
 METHODS = {
     b"1:q9:find_node": "FindNode",
@@ -139,3 +140,6 @@ def _mix_tids(payload: Stretches, key: NDArray[np.uint64]) -> Mask:
         key *= np.uint64(0x9E3779B97F4A7C15)
         key ^= key >> np.uint64(29)
     return np.asarray(begin >= 0)
+
+
+WIRE = Wire("krpc", look=types, mark=looks_like, begins=b"d")

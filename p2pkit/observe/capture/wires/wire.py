@@ -1,8 +1,7 @@
 """Wires: the codec, the framing and the quick look of each protocol's messages.
 
-A protocol's own codec is the slow truth about its messages. Where there is a quick look
-it is asked first, for it takes a million at once; what it does not know goes to the
-codec. So a class from a cell, with a codec of its own, has types as well.
+A protocol may declare a *look*, which classifies a million messages at once; those that
+it does not recognize go to the codec. A protocol without one needs only its codec.
 """
 
 from __future__ import annotations
@@ -17,28 +16,17 @@ from p2pkit.core import Codec, Framing, LengthPrefix, MsgpackCodec, RemoteProtoc
 from p2pkit.core.driver import framing_of
 from p2pkit.observe.capture.files import Ints, Mask
 from p2pkit.observe.capture.stretches import Stretches
-from p2pkit.observe.capture.wires import (
-    gnutella,
-    krpc,
-    numbered,
-    types,
-)
+from p2pkit.observe.capture.wires import types
 from p2pkit.observe.capture.wires.types import Types
-from p2pkit.protocols import named
-from p2pkit.protocols.bitcoin.wire import BitcoinCodec
-from p2pkit.protocols.bittorrent.messages import PeerCodec
-from p2pkit.protocols.bittorrent.tracker import TrackerCodec
-from p2pkit.protocols.boinc.wire import MAX_BYTES, BoincCodec
-from p2pkit.protocols.central_index.messages import NapsterCodec
-from p2pkit.protocols.gnutella.wire import GnutellaCodec
-from p2pkit.protocols.http import HttpFraming
-from p2pkit.protocols.kademlia.krpc import KrpcCodec
-from p2pkit.protocols.libp2p.multistream import Libp2pCodec
-from p2pkit.protocols.swim.wire import MemberlistCodec
-from p2pkit.protocols.traversal.stun import StunCodec
+from p2pkit.protocols.registry import for_codec, named
 
 MALFORMED, CUT = "malformed", "cut short"
 """Types of what does not decode, and of what the capture holds a part of."""
+
+UNKNOWN_PROTOCOL = "unknown protocol"
+"""Type of a message that cannot be decoded because its codec is not known here."""
+
+UNREAD = (MALFORMED, CUT, UNKNOWN_PROTOCOL)
 
 Look = Callable[[Stretches], Types]
 Mark = Callable[[Stretches], Mask]
@@ -78,57 +66,35 @@ class Wire:
     def is_message(self, data: bytes) -> bool:
         """Tell whether this is a whole message, as far as the codec can say."""
         if self.codec is None:
-            return self.types(Stretches.of([data])).name(0) != MALFORMED
+            return self.types(Stretches.of([data])).name(0) != UNKNOWN_PROTOCOL
         return self.decoded(data) != MALFORMED
 
     def decoded(self, data: bytes) -> str:
         """Return the type of one message as the protocol's codec says it."""
         if self.codec is None:
-            return MALFORMED
+            return UNKNOWN_PROTOCOL
         try:
             return type(self.codec.decode(data)).__name__
         except RemoteProtocolError:
             return MALFORMED
 
 
-WIRES: dict[type, Wire] = {
-    BitcoinCodec: Wire("bitcoin", look=numbered.bitcoin),
-    KrpcCodec: Wire("krpc", look=krpc.types, mark=krpc.looks_like, begins=b"d"),
-    MemberlistCodec: Wire(
-        "memberlist", look=numbered.memberlist, begins=numbered.MEMBERLIST_BEGINS
-    ),
-    GnutellaCodec: Wire(
-        "gnutella",
-        look=gnutella.types,
-        mark=gnutella.looks_like,
-        opening=b"GNUTELLA/0.6 200 OK\r\n\r\n",
-    ),
-    Libp2pCodec: Wire("libp2p", look=numbered.libp2p, opening=b"\x07/noise\n"),
-    # Not its own framing, which also hands over the parts of an unfinished upload
-    BoincCodec: Wire("boinc", framing=HttpFraming(MAX_BYTES), look=numbered.http),
-    NapsterCodec: Wire("napster", look=numbered.napster),
-    PeerCodec: Wire("bittorrent", look=numbered.bittorrent),
-    TrackerCodec: Wire("tracker", look=numbered.tracker, mark=numbered.asks_a_tracker),
-    StunCodec: Wire("stun", look=numbered.stun),
-    MsgpackCodec: Wire(
-        "p2pkit", look=types.types, mark=types.looks_like, begins=types.BEGINS
-    ),
-}
-"""By codec: how its messages look to somebody who does not decode them."""
+MSGPACK = Wire("p2pkit", look=types.types, mark=types.looks_like, begins=types.BEGINS)
+"""The wire of every protocol whose codec is a `MsgpackCodec`."""
 
 
 def wire_of(protocol: type[Any] | str) -> Wire:
-    """Return the wire of a protocol: its class, or its name.
+    """Return the wire of a protocol, given as its class or its name.
 
-    Names are those of the command line, such as ``kademlia``, and of classes, with
-    their module or without, such as ``Kademlia``. A class that is not among the kit's
-    has a wire too; of a mere name that is unknown, messages tell their types only if
-    they are the kit's own.
+    A name is a registered one, such as ``kademlia``, or that of a class. For an unknown
+    name there is no codec: messages in the kit's msgpack format still show their type,
+    and all others have the type `UNKNOWN_PROTOCOL`.
     """
     kind = named(protocol) if isinstance(protocol, str) else protocol
     if kind is None:
-        return replace(WIRES[MsgpackCodec], framing=LengthPrefix())
-    seen = WIRES.get(type(kind.codec)) or Wire(kind.__name__.lower())
+        return replace(MSGPACK, framing=LengthPrefix())
+    usual = MSGPACK if type(kind.codec) is MsgpackCodec else Wire(kind.__name__.lower())
+    seen: Wire = for_codec(kind, "wire") or usual
     return replace(
         seen,
         codec=kind.codec,
@@ -139,14 +105,10 @@ def wire_of(protocol: type[Any] | str) -> Wire:
     )
 
 
-GIVEN_AWAY = wire_of("kademlia"), wire_of("")
-"""Wires whose datagrams are known in any capture."""
-
-
 def guess(payload: Stretches) -> list[tuple[Wire, Ints]]:
     """Return the wires that datagrams of a foreign capture speak, and which do."""
     found, left = [], np.arange(len(payload))
-    for wire in GIVEN_AWAY:
+    for wire in (wire_of("kademlia"), wire_of("")):  # recognizable in any capture
         assert wire.mark is not None
         is_mine = wire.mark(payload[left])
         found.append((wire, left[is_mine]))

@@ -94,7 +94,7 @@ class Stranger:
 def test_a_wire_without_layers_is_a_sentence_until_some_are_registered(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(b, "_BY_CODEC", dict(b._BY_CODEC))
+    monkeypatch.setattr(b, "_REGISTERED", {})
 
     with pytest.raises(LocalProtocolError, match="no scapy layer for Wire, which Str"):
         b.layers_of(Stranger)

@@ -1,0 +1,20 @@
+"""Classifies libp2p's messages without decoding them."""
+
+from __future__ import annotations
+
+import numpy as np
+
+from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.wires.types import Types
+from p2pkit.observe.capture.wires.wire import Wire
+
+
+def types(payload: Stretches) -> Types:
+    """Return which messages are Noise; the few lines before are left to the codec."""
+    found = Types.unknown(len(payload))
+    length = payload.byte(0).astype(np.int64) << 8 | payload.byte(1)
+    found.codes[payload.length == 2 + length] = found.code("Noise")
+    return found
+
+
+WIRE = Wire("libp2p", look=types, opening=b"\x07/noise\n")

@@ -1,0 +1,46 @@
+"""Classifies memberlist's messages by their first byte, without decoding them.
+
+A leading checksum is skipped; compressed messages are left to the codec.
+Source: memberlist's net.go, as seen on the wire.
+"""
+
+from __future__ import annotations
+
+import numpy as np
+
+from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.wires.types import UNKNOWN, Types
+from p2pkit.observe.capture.wires.wire import Wire
+
+MEMBERLIST = (
+    "Ping", "IndirectPing", "Ack", "Suspect", "Alive", "Dead", "PushPull", "Compound",
+    "User", "compressed", "encrypted", "Nack", "checksum", "Failure",
+)  # fmt: skip
+"""By first byte; those in small letters are envelopes, and no types."""
+
+MEMBERLIST_BEGINS = bytes((*range(len(MEMBERLIST)), 244))
+"""First bytes of all messages; the last one stands before the name of a cluster."""
+
+CHECKSUM, CHECKSUM_BYTES = 12, 5
+ENVELOPES = (9, 10, 12)
+
+
+def types(payload: Stretches) -> Types:
+    """Return the type of each message.
+
+    Examples
+    --------
+    >>> pings = Stretches.of([bytes([0]), bytes([12, 0, 0, 0, 0, 2])])
+    >>> types(pings).codes.tolist()
+    [0, 2]
+    """
+    first = payload.byte(0).astype(np.int64)
+    inner = payload.byte(CHECKSUM_BYTES).astype(np.int64)
+    is_checked = (first == CHECKSUM) & (payload.length > CHECKSUM_BYTES)
+    first = np.where(is_checked, inner, first)
+    first[(first >= len(MEMBERLIST)) | np.isin(first, ENVELOPES)] = UNKNOWN
+    first[payload.length == 0] = UNKNOWN
+    return Types(first, list(MEMBERLIST))
+
+
+WIRE = Wire("memberlist", look=types, begins=MEMBERLIST_BEGINS)

@@ -1,0 +1,24 @@
+"""Classifies Napster's messages by their type number, without decoding them."""
+
+from __future__ import annotations
+
+import numpy as np
+
+from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.wires.types import UNKNOWN, Types
+from p2pkit.observe.capture.wires.wire import Wire
+from p2pkit.protocols.central_index.messages import KINDS
+
+
+def types(payload: Stretches) -> Types:
+    """Return the type of each message."""
+    found = Types.unknown(len(payload), [kind.__name__ for kind, *_ in KINDS])
+    codes = np.full(1 << 16, UNKNOWN, np.int64)
+    for code, (_, number, *_) in enumerate(KINDS):
+        codes[number] = code
+    numbers = payload.byte(0).astype(np.int64) | payload.byte(1).astype(np.int64) << 8
+    found.codes[:] = np.where(payload.length >= 2, codes[numbers], UNKNOWN)
+    return found
+
+
+WIRE = Wire("napster", look=types)

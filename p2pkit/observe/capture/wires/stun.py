@@ -1,0 +1,29 @@
+"""Classifies STUN and TURN messages without decoding them."""
+
+from __future__ import annotations
+
+import numpy as np
+
+from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.wires.types import Types
+from p2pkit.observe.capture.wires.wire import Wire
+from p2pkit.protocols.traversal.stun import COOKIE, METHODS
+
+
+def types(payload: Stretches) -> Types:
+    """Return the method of each message; what has no cookie is left to the codec.
+
+    Examples
+    --------
+    >>> types(Stretches.of([bytes.fromhex("011300002112a442") + bytes(12)])).name(0)
+    'Allocate'
+    """
+    found = Types.unknown(len(payload))
+    is_stun = (payload.byte(0) < 2) & payload.has(np.full(len(payload), 4), COOKIE)
+    numbers = payload.byte(1) & 0xEF  # without the bit of its class
+    for number, method in METHODS.items():
+        found.codes[is_stun & (numbers == number)] = found.code(method.__name__)
+    return found
+
+
+WIRE = Wire("stun", look=types)
