@@ -7,6 +7,7 @@ virtual time. Read next: ``run.py``.
 
 from __future__ import annotations
 
+import copy
 import gc
 import os
 import shutil
@@ -23,7 +24,9 @@ import msgspec
 
 from p2pkit.cluster import cells
 from p2pkit.cluster.joining import deviation, join, settle
+from p2pkit.cluster.live import flying
 from p2pkit.cluster.live.frames import MARKS_HZ, Feed
+from p2pkit.cluster.live.journal import Journal, recorded, replay, why_not_repeatable
 from p2pkit.cluster.live.watching import LIMIT, Window
 from p2pkit.cluster.machines.dask import DaskLauncher
 from p2pkit.cluster.machines.fleet import Fleet
@@ -98,11 +101,14 @@ from p2pkit.core import (
 from p2pkit.core.context import is_verb, verbs_of
 from p2pkit.core.driver import patient_collector
 from p2pkit.faults import Link, Rule
+from p2pkit.faults.plan import Impairment
 from p2pkit.observe import Snapshot, Trace
 from p2pkit.observe.capture.packets import Packets
 from p2pkit.observe.history import History
 
 if TYPE_CHECKING:
+    from concurrent.futures import Future
+
     import networkx as nx
 
     from p2pkit.attacks.spoofing import Forged
@@ -220,6 +226,7 @@ class Cluster:
         launcher: Launcher | DaskLauncher | None = None,
         **settings: Any,
     ) -> None:
+        given = dict(locals())
         if routers is not None and timeout_s is None:
             timeout_s = LIMIT_S["virtual"]  # each path by a relay takes over a second
         usual = getattr(protocol_class, "topology", None)
@@ -238,6 +245,9 @@ class Cluster:
         self._layout = None if routers is None else Layout(routers, traversal, options)
         if self._layout is not None:
             self._options = msgspec.structs.replace(options, routers=self._layout.facts)
+        for name in ("self", "settings", "run_folder", "progress", "launcher"):
+            del given[name]
+        self.journal = Journal(given | settings | {"seed": task.seed})
         self._run: Run | None = None
         self._finish: Callable[[], object] | None = None
         self._state = "not started"
@@ -276,6 +286,8 @@ class Cluster:
         except BaseException:
             self.close()
             raise
+        run.carrier.is_recorded = False  # type: ignore[attr-defined]
+        self.journal.started_s = self.now()
         return self
 
     def close(self) -> None:
@@ -298,6 +310,7 @@ class Cluster:
                 raise
             error.add_note(str(ending))  # what the block raised matters more
 
+    @recorded
     @patient_collector()
     def wait_ready(self, timeout_s: float | None = None) -> Self:
         """Wait until the overlay has converged; nodes that lack something repair it.
@@ -323,6 +336,7 @@ class Cluster:
         run.tell()
         return self
 
+    @recorded
     def add(self, nodes: int = 1) -> list[Node]:
         """Let more nodes join; return them.
 
@@ -410,6 +424,7 @@ class Cluster:
 
     # Asking them, and letting time pass.
 
+    @recorded
     def call(
         self,
         index: int,
@@ -434,6 +449,17 @@ class Cluster:
         run.tell()
         return result
 
+    @recorded
+    def begin(
+        self, node: int | str, verb: str, /, *args: Any, **kwargs: Any
+    ) -> Future[Any]:
+        """Start a call of a node's method and return its future, without waiting.
+
+        In virtual time the future ends while `advance` or `step` lets time pass.
+        """
+        return self.run.call(self.run.seat_at(node).index, verb, args, kwargs)
+
+    @recorded
     def call_many(
         self,
         calls: Iterable[Call],
@@ -463,9 +489,62 @@ class Cluster:
 
     def advance(self, seconds: float) -> None:
         """Let time pass: wait on real sockets; virtual time passes at once."""
-        self.run.carrier.advance(span("seconds", seconds))
+        if span("seconds", seconds):
+            self.run.carrier.advance(span("seconds", seconds))
+        else:
+            self._advance_zero()
         self.run.tell()
 
+    @recorded
+    def _advance_zero(self) -> None:
+        """Run what is due at this very moment; no gap in the journal shows that."""
+        self.run.carrier.advance(0.0)
+
+    def rewind(self, at_s: float, *, keep: int = 0) -> None:
+        """Go back to an earlier moment of virtual time, and forget what came after.
+
+        The run is repeated from its seed with the calls made before that moment, so
+        this takes as long as getting there did.
+
+        Parameters
+        ----------
+        at_s : float
+            The moment, in seconds of the run. Calls made exactly then are undone.
+        keep : int
+            How many of the journal's first calls are repeated even so.
+
+        Raises
+        ------
+        ClusterError
+            On real sockets, or if the run cannot be repeated; it is unchanged then.
+        """
+        with self.journal.lock:
+            old, at_s = self.run, span("at_s", at_s)
+            why = why_not_repeatable(self, at_s)
+            if at_s > self.now():
+                why = f"the run is only at {self.now():g} s; use advance()"
+            if not old.is_virtual:
+                why = 'it takes virtual time; make the cluster with carrier="virtual"'
+            if why:
+                reason = f"cannot rewind to {at_s:g} s: {why}"
+                raise ClusterError(reason)
+            twin: Any = copy.copy(self)
+            twin.journal = Journal(self.journal.arguments)
+            twin._run, twin._state, twin._is_compared = None, "not started", True
+            twin._options = msgspec.structs.replace(
+                self._options, folder=None, progress="none"
+            )
+            replay(self, twin.start(), at_s, keep)
+            for one in (self, twin):
+                one._finish.detach()
+            twin._options = self._options
+            twin._finish = weakref.finalize(
+                self, finish, twin._run, None, self._options.folder, os.getpid()
+            )
+            self.__dict__ = twin.__dict__  # what the replay made refers to the twin
+            old.close()
+
+    @recorded
     def step(self, messages: int = 1) -> None:
         """Let virtual time pass until so many messages have arrived.
 
@@ -500,6 +579,7 @@ class Cluster:
 
     # Breaking things, and mending them.
 
+    @recorded
     def kill(self, index: Which) -> None:
         """End nodes abruptly, without goodbye; with a process of its own, SIGKILL.
 
@@ -507,10 +587,12 @@ class Cluster:
         """
         self._each(index, Run.kill)
 
+    @recorded
     def stop(self, index: Which) -> None:
         """Let nodes say goodbye and end; their disks are kept."""
         self._each(index, Run.stop)
 
+    @recorded
     def restart(self, index: Which, keep_state: bool = True) -> None:
         """Start nodes again with name, id and address, and let them rejoin.
 
@@ -527,14 +609,17 @@ class Cluster:
         """
         self._join(self._each(index, lambda run, seat: run.restart(seat, keep_state)))
 
+    @recorded
     def pause(self, index: Which) -> None:
         """Freeze nodes: they keep all they know, hear nothing and do nothing."""
         self._each(index, Run.pause)
 
+    @recorded
     def resume(self, index: Which) -> None:
         """Let frozen nodes go on."""
         self._each(index, Run.resume)
 
+    @recorded
     def link(self, link: Link | None = None, **fields: Any) -> None:
         """Set what packets cross, such as ``link(loss=0.1)``.
 
@@ -555,10 +640,12 @@ class Cluster:
         run.obey_plan()
         note_link(run, run.link, self._task.link)
 
+    @recorded
     def faults(self, *rules: Rule) -> Installed:
         """Have rules hold on every node from now on; use as ``with`` to end them."""
         return Installed(self.run, rules)
 
+    @recorded
     def partition(self, groups: Sequence[Iterable[int]]) -> Installed:
         """Split nodes, given by index, into groups that do not hear each other.
 
@@ -569,10 +656,45 @@ class Cluster:
         """
         return partition(self.run, groups)
 
+    @recorded
+    def cut_link(self, a: int | str, b: int | str) -> Installed:
+        """Drop everything between two nodes, both ways, until `heal`."""
+        return partition(self.run, [[self.run.seat_at(one).index] for one in (a, b)])
+
+    @recorded
+    def slow_link(self, a: int | str, b: int | str, latency_s: float) -> Installed:
+        """Set the latency between two nodes, both ways, until `heal`."""
+        ends = (self.run.seat_at(one).address for one in (a, b))
+        rule = Impairment("latency", span("latency_s", latency_s), *ends)
+        return Installed(self.run, [rule])
+
+    @recorded
+    def drop(self, source: int | str, target: int | str, skip: int = 0) -> None:
+        """Lose the next message in flight from one node to another, in virtual time.
+
+        On a stream it is retransmitted instead, and delays those behind it.
+
+        Parameters
+        ----------
+        source, target : int or str
+            Its sender and its receiver.
+        skip : int
+            How many earlier messages between them are left alone.
+
+        Raises
+        ------
+        ClusterError
+            On real sockets, or if there is no such message.
+        """
+        names = (self.run.seat_at(one).name for one in (source, target))
+        flying.drop(self.run, next(names), next(names), whole("skip", skip))
+
+    @recorded
     def heal(self) -> None:
         """Take out every rule that `faults` and `partition` put in; the link stays."""
         heal(self.run)
 
+    @recorded
     def at(self, at_s: float, do: str, *args: Any, lasts_s: float = inf) -> None:
         """Do something to nodes later, while others call them.
 
@@ -605,10 +727,12 @@ class Cluster:
         """
         self.follow([Step(at_s, do, args, lasts_s)])
 
+    @recorded
     def follow(self, steps: Iterable[Step]) -> Following:
         """Do a whole plan, such as that of a `Chaos`; its `stop` ends it."""
         return follow(self.run, steps)
 
+    @recorded
     def churn(
         self,
         model: Model | str | os.PathLike[str],
@@ -664,6 +788,7 @@ class Cluster:
         disks = [Disk(s.name, s.address, self.call(s.index, "save")) for s in seats]
         write_backup(Path(folder), self.protocol_class, disks, overwrite=overwrite)
 
+    @recorded
     def restore(
         self, folder: str | os.PathLike[str], *, in_place: bool = False
     ) -> None:
@@ -959,6 +1084,7 @@ class Cluster:
 
     # Others in the network: attackers, sockets, foreign programs.
 
+    @recorded
     def add_attackers(
         self,
         protocol_class: type[Any],
@@ -1025,6 +1151,7 @@ class Cluster:
         """Where attack code and crafted packets may go: the nodes that run now."""
         return self.run.targets
 
+    @recorded
     def forge(self, forged: Iterable[Forged]) -> Level:
         """Have messages reach nodes in other nodes' names, see `attacks.spoofing`.
 
@@ -1157,7 +1284,14 @@ class Node:
 
     def __init__(self, cluster: Cluster, index: int) -> None:
         self._cluster, self._index = cluster, index
-        self._seat = cluster.run.seats[index]
+        self._last_seat = cluster.run.seats[index]
+
+    @property
+    def _seat(self) -> Seat:
+        run = self._cluster._run  # another one after a rewind
+        if run is not None and self._index < len(run.seats):
+            self._last_seat = run.seats[self._index]
+        return self._last_seat
 
     @property
     def name(self) -> str:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from weakref import WeakKeyDictionary
 
 from p2pkit.cluster.actions import actions_of
+from p2pkit.cluster.live.journal import recorded
 from p2pkit.cluster.scripts import CALL_TIMEOUT_S, Running
 from p2pkit.cluster.tables import with_names
 from p2pkit.core import (
@@ -108,6 +109,7 @@ class Director:
         names = {key: one.name for one in run.seats for key in (one.id, one.address)}
         return [with_names(table, more, names) for table, more in found]
 
+    @recorded
     def begin(
         self, action: str, node: int | str, values: Mapping[str, Any] | None = None
     ) -> Future[Outcome]:
@@ -127,10 +129,12 @@ class Director:
             script = bind(stage[index], values or {})
             return self._play("action", action, stage, script, stage[index].name)
 
+    @recorded
     def act(self, action: str, node: int | str, /, **values: Any) -> str:
         """Run an action at a node and return its sentence; raise if it fails."""
         return self._wait(self.begin(action, node, values), action)
 
+    @recorded
     def start(self) -> None:
         """Set up the scene, which may take time, then start its workload."""
         scene, carrier = self.description.scene, self._run.carrier
@@ -145,10 +149,12 @@ class Director:
             self.has_workload = True
             self._tick(scene.workload)
 
+    @recorded
     def pause(self) -> None:
         """Start no more operations of the workload; those in progress finish."""
         self.is_paused = True
 
+    @recorded
     def resume(self) -> None:
         """Let the workload start operations again."""
         self.is_paused = False
@@ -246,4 +252,5 @@ def director(cluster: Cluster) -> Director:
     with run.carrier.turns:
         if cluster not in _DIRECTORS:
             _DIRECTORS[cluster] = Director(run)
+            cluster.journal.adopt(_DIRECTORS[cluster], run, director)
         return _DIRECTORS[cluster]

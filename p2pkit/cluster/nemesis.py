@@ -16,6 +16,7 @@ from typing import Any, NamedTuple, Protocol, Self
 
 import msgspec
 
+from p2pkit.cluster.live.journal import recorded
 from p2pkit.cluster.options import require_rules
 from p2pkit.cluster.run import Run
 from p2pkit.core import Address, ClusterError, P2PError, Rng, Timer, brief
@@ -35,6 +36,7 @@ class Installed:
         run.obey_plan()
         run.newsroom.begin(self, ", ".join(type(one).__name__ for one in self.rules))
 
+    @recorded
     def remove(self) -> None:
         """Take these rules out everywhere; twice does nothing."""
         ours = {id(rule) for rule in self.rules}
@@ -413,6 +415,7 @@ class Following:
         self._is_over = False
         self._next()
 
+    @recorded
     def stop(self) -> None:
         """Let nothing more happen."""
         with self._run.carrier.turns:
@@ -512,6 +515,7 @@ class Churning:
         self._nodes = nodes
         self._changes = model.changes(seeded(run.task.seed, "churn"), nodes, inf)
 
+    @recorded
     def __enter__(self) -> Self:
         self._run.newsroom.begin(self, f"churn of {len(self._nodes)} nodes")
         calls = ((one.at_s, partial(self._do, one)) for one in self._changes)
@@ -519,6 +523,11 @@ class Churning:
         return self
 
     def __exit__(self, *error: object) -> None:
+        self.stop()
+
+    @recorded
+    def stop(self) -> None:
+        """End the churn; nodes that are down stay down."""
         self._following.stop()
         self._run.newsroom.end(self)
 

@@ -42,6 +42,12 @@ two seconds, and an hour has some four hundred."""
 REST_S = 1.0
 """Virtual time until nodes that did nothing are looked at again."""
 
+CHANGES = frozenset(
+    {"add", "join", "maintain", "call", "kill", "stop", "pause", "resume", "pace"}
+    | {"plan", "forge"}
+)
+"""Commands that change the run; the others only look at it."""
+
 _NO_NETWORK = (
     "virtual time has no network for others to be in: make the cluster with "
     'carrier="real", the default'
@@ -66,6 +72,28 @@ class VirtualCarrier:
         self._ticker: NodeTimer | None = None
         self._ticks = 0
         self._rested_s = 0.0
+        # For the journal: whether it records what is done now, how many changes there
+        # were, and when the first one was that it missed.
+        self.is_recorded, self.changes, self.unrecorded_s = True, 0, float("inf")
+
+    @property
+    def simulation(self) -> Simulation:
+        return self._simulation
+
+    @property
+    def is_in_event(self) -> bool:
+        """Whether the caller is a timer or a node, called by the simulation."""
+        return self._simulation.is_running and self.turns.is_mine
+
+    def state(self) -> tuple[float, int]:
+        """Return the time, and the digest of everything delivered so far."""
+        scheduler = self._simulation.scheduler
+        return scheduler.now_s, scheduler.digest
+
+    def _note_change(self) -> None:
+        self.changes += 1
+        if not self.is_recorded and not self._simulation.is_running:
+            self.unrecorded_s = min(self.unrecorded_s, self.now())
 
     def open(self, on_record: Callable[[Record], None], on_news: OnNews) -> None:
         task = self._task
@@ -90,6 +118,8 @@ class VirtualCarrier:
 
     def begin(self, host: int, command: str, *args: Any) -> Future[Any]:
         with self.turns:
+            if command in CHANGES:
+                self._note_change()
             operation = self._population.do(command, *args)
             if command in ("watch", "flush"):
                 self._tell(rest=True)
@@ -173,6 +203,7 @@ class VirtualCarrier:
 
     def call_at(self, at_s: float, call: Callable[[], None]) -> NodeTimer:
         with self.turns:
+            self._note_change()
             scheduler = self._simulation.scheduler
             return scheduler.call_at(max(at_s, scheduler.now_s), call)
 
@@ -294,6 +325,11 @@ class Turns:
         if not self._depth:
             with self._lock:
                 self._hand_on()
+
+    @property
+    def is_mine(self) -> bool:
+        """Whether the calling thread has the turn."""
+        return self._owner == get_ident()
 
     def breathe(self) -> None:
         """Let whoever waits go first; nothing inside a turn inside a turn."""

@@ -10,7 +10,7 @@ import itertools
 from collections import deque
 from collections.abc import Callable, Iterator
 from functools import partial
-from heapq import heappop, heappush
+from heapq import heapify, heappop, heappush
 from typing import Any, TypeVar
 from zlib import crc32
 
@@ -109,7 +109,7 @@ class Simulation:
         self.stream_listeners: dict[Address, SimStreamNode] = {}
         self.breathe: Callable[[], None] | None = None
         self._ports: dict[str, int] = {}
-        self._is_running = False
+        self.is_running = False
         self._storms = StormGuard()
 
     def add(
@@ -217,18 +217,18 @@ class Simulation:
                     self.breathe()
 
     def _run(self, until_s: float, most: float) -> int:
-        if self._is_running:
+        if self.is_running:
             reason = (
                 "virtual time cannot be moved from inside a node's call: use "
                 "ctx.after, or move it from where the simulation was made"
             )
             raise LocalProtocolError(reason)
-        self._is_running = True
+        self.is_running = True
         self.scheduler.is_stopping = False
         try:
             return self.scheduler.run(until_s, most)
         finally:
-            self._is_running = False
+            self.is_running = False
 
     @property
     def wire_digest(self) -> int:
@@ -330,6 +330,19 @@ class Scheduler:
         first = min([*self._heap[:1], *itertools.islice(self._flight, 1)], default=None)
         timer = first and first[2]
         return timer._call if isinstance(timer, NodeTimer) and timer._node else None
+
+    def deliveries(self) -> list[Entry]:
+        """Return the messages that have not arrived yet, in order of arrival."""
+        waiting = itertools.chain(self._flight, self._heap)
+        return sorted(one for one in waiting if one[4] is not None)
+
+    def withdraw(self, entry: Entry) -> None:
+        """Take a message out, so that it never arrives."""
+        if entry in self._flight:
+            self._flight.remove(entry)
+        else:
+            self._heap.remove(entry)
+            heapify(self._heap)
 
     def stop(self) -> None:
         """Make `run` return after what is happening now."""

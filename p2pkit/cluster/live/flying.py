@@ -1,0 +1,99 @@
+"""Messages in flight in virtual time: list them, and drop one."""
+
+from __future__ import annotations
+
+import copy
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from p2pkit.core import ClusterError, P2PError
+from p2pkit.faults.link import FIRST_RESEND_S
+from p2pkit.sim.simulation import Entry, StreamEnd
+
+if TYPE_CHECKING:
+    from p2pkit.cluster.run import Run
+
+
+class Flying(NamedTuple):
+    """A message that has been sent and has not arrived."""
+
+    source: str
+    target: str
+    data: bytes  # on a stream, with its framing
+    arrives_s: float
+    entry: Entry  # in the scheduler
+
+    @property
+    def stream(self) -> StreamEnd | None:
+        """The end of the stream that it arrives at; None for a datagram."""
+        to = self.entry[2]
+        return to if isinstance(to, StreamEnd) else None
+
+
+def in_flight(run: Run) -> list[Flying]:
+    """Return the messages in flight, in order of arrival."""
+    name_of = run.newsroom.names.of_address
+    found = []
+    with run.carrier.turns:
+        for entry in _simulation(run).scheduler.deliveries():
+            arrives_s, _, to, sender, data = entry
+            if isinstance(to, StreamEnd):
+                ends = to.other.node.name, to.node.name
+            else:
+                ends = name_of(sender), name_of(to)
+            found.append(Flying(*ends, data or b"", arrives_s, entry))
+    return found
+
+
+def payloads(flights: list[Flying]) -> list[bytes]:
+    """Return each message without the framing of its stream; hold the carrier's turn.
+
+    `flights` are the first of `in_flight`. The streams themselves are not changed.
+    """
+    readers: dict[StreamEnd, tuple[Any, bytearray]] = {}
+    found = []
+    for one in flights:
+        parts = []
+        if (end := one.stream) is not None:
+            if end not in readers:
+                readers[end] = copy.deepcopy(end.framing), bytearray(end.inbox)
+            framing, inbox = readers[end]
+            inbox += one.data
+            with suppress(P2PError):  # shown as bytes that do not decode
+                parts = list(framing.split(inbox))
+        found.append(bytes(parts[0]) if parts else one.data)
+    return found
+
+
+def drop(run: Run, source: str, target: str, skip: int) -> None:
+    """Lose a message in flight, see `Cluster.drop`."""
+    with run.carrier.turns:
+        flying = [one for one in in_flight(run) if one[:2] == (source, target)]
+        if not 0 <= skip < len(flying):
+            reason = (
+                f"cannot drop message {skip} (counted from 0) from {source} to "
+                f"{target}: {len(flying)} are in flight; step() until one is sent"
+            )
+            raise ClusterError(reason)
+        lost, simulation = flying[skip], _simulation(run)
+        scheduler, end = simulation.scheduler, lost.stream
+        if end is None:
+            scheduler.withdraw(lost.entry)
+            simulation.nodes[source].lose(lost.entry[2], lost.data, "dropped by hand")
+            return
+        resent_s = lost.arrives_s + FIRST_RESEND_S
+        end.other.due_s = max(end.other.due_s, resent_s)
+        for one in flying[skip:]:
+            if one.stream is end:
+                scheduler.withdraw(one.entry)
+                scheduler.deliver_at(max(one.arrives_s, resent_s), *one.entry[2:])
+
+
+def _simulation(run: Run) -> Any:
+    if not run.is_virtual:
+        reason = (
+            "messages on real sockets cannot be held or dropped one by one: make the "
+            'cluster with carrier="virtual"'
+        )
+        raise ClusterError(reason)
+    return run.carrier.simulation  # type: ignore[attr-defined]

@@ -1,0 +1,338 @@
+"""The journal: every call that changed a cluster, so that a run can be repeated.
+
+A virtual run is determined by its seed and these calls. The passing of time is not an
+entry: it is the gap between two of them. Each entry carries the state of the run before
+and after it, so a replay that differs from the original is detected, never shown.
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+import warnings
+import weakref
+from collections import deque
+from collections.abc import Callable, Iterator
+from functools import cache, wraps
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast
+
+from p2pkit.core import ClusterError
+
+if TYPE_CHECKING:
+    from p2pkit.cluster.cluster import Cluster
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+Owner = int | Callable[[Any], Any] | None
+"""Whose method is called: the cluster's if None, that of the object which the entry of
+this number returned, or that of the object which this function finds for a cluster."""
+
+MAX_BYTES = 32_000_000
+"""Memory that a journal may hold on to; beyond it the oldest entries are dropped."""
+
+MAX_CHECKPOINTS = 20_000
+
+ENTRY_BYTES, ITEM_BYTES = 800, 100
+"""Estimated memory of an entry, and of each item in its arguments."""
+
+
+class State(NamedTuple):
+    """Enough of a run to tell it from another; on real sockets only the time."""
+
+    at_s: float
+    digest: int = 0  # of everything delivered
+
+
+class NodeName(str):
+    """A `Node` among the arguments; the handle itself would keep its cluster alive."""
+
+    __slots__ = ()
+
+
+class Entry(NamedTuple):
+    """One call."""
+
+    number: int
+    owner: Owner
+    function: Callable[..., Any]
+    args: tuple[Any, ...]
+    kwargs: dict[str, Any]
+    before: State
+    after: State
+    error: type[BaseException] | None
+    size_bytes: int
+
+
+class Journal:
+    """The arguments that a cluster was made with, and the calls since.
+
+    Attributes
+    ----------
+    arguments : dict
+        Keyword arguments of `Cluster` that make the same cluster.
+    entries : deque of Entry
+        The latest calls, oldest first.
+    count : int
+        How many calls there were.
+    checkpoints : deque of State
+        States between calls, for a replay to compare with.
+    started_s : float
+        When the first nodes had joined.
+    rewinds : list of float
+        The time that each rewind went back to.
+    lock : RLock
+        Held during each call in virtual time, so that calls do not interleave.
+    """
+
+    def __init__(self, arguments: dict[str, Any]) -> None:
+        self.arguments = arguments
+        self.entries: deque[Entry] = deque()
+        self.checkpoints: deque[State] = deque(maxlen=MAX_CHECKPOINTS)
+        self.started_s = 0.0
+        self.rewinds: list[float] = []
+        self.count = self._size_bytes = 0
+        self.lock = threading.RLock()
+        self.handles: weakref.WeakValueDictionary[Owner, Any]
+        self.handles = weakref.WeakValueDictionary()
+        self._callers: set[int] = set()  # threads that are inside a recorded call
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether no entry has been dropped."""
+        return self.count == len(self.entries)
+
+    def adopt(self, handle: Any, run: Any, owner: Owner) -> None:
+        """Record the calls of an object that belongs to the run."""
+        handle._origin = self, run, owner
+        self.handles[owner] = handle
+
+    def record(
+        self,
+        run: Any,
+        owner: Owner,
+        function: Callable[..., Any],
+        first: Any,
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
+    ) -> Any:
+        """Make a call, and keep it unless another recorded call or a timer made it."""
+        __tracebackhide__ = True
+        me, call = threading.get_ident(), function.__wrapped__  # type: ignore[attr-defined]
+        if me in self._callers or (run.is_virtual and run.carrier.is_in_event):
+            return call(first, *args, **kwargs)
+        args = tuple(map(_listed, args))
+        kwargs = {name: _listed(value) for name, value in kwargs.items()}
+        with self.lock if run.is_virtual else threading.Lock():
+            before, result, error = state_of(run), None, None
+            changes = getattr(run.carrier, "changes", 0)
+            self._callers.add(me)
+            run.carrier.is_recorded = True
+            try:
+                result = call(first, *args, **kwargs)
+            except BaseException as raised:
+                error = type(raised)
+                raise
+            finally:
+                self._callers.discard(me)
+                run.carrier.is_recorded = False
+                after = state_of(run)
+                has_changed = run.is_virtual and (
+                    after != before or run.carrier.changes != changes
+                )
+                if error is None or has_changed:
+                    size = [ENTRY_BYTES]
+                    kept = _kept(args, size), _kept(kwargs, size)
+                    states = before, after, error, size[0]
+                    entry = Entry(self.count, owner, function, *kept, *states)
+                    self._append(entry, run, result)
+        return result
+
+    def _append(self, entry: Entry, run: Any, result: Any) -> None:
+        if _is_handle(type(result)):
+            self.adopt(result, run, entry.number)
+        self.entries.append(entry)
+        self.count += 1
+        self._size_bytes += entry.size_bytes
+        while self._size_bytes > MAX_BYTES:
+            self._size_bytes -= self.entries.popleft().size_bytes
+
+
+def recorded(function: F) -> F:
+    """Keep the calls of a function in the journal.
+
+    Its first argument is a cluster, or an object that a recorded call returned.
+    """
+
+    @wraps(function)
+    def wrapper(first: Any, /, *args: Any, **kwargs: Any) -> Any:
+        __tracebackhide__ = True
+        attributes = vars(first)
+        if "journal" in attributes:
+            return first.journal.record(first.run, None, wrapper, first, args, kwargs)
+        if "_origin" not in attributes:
+            return function(first, *args, **kwargs)
+        journal, run, owner = first._origin
+        first = attributes.get("_replayed", first)
+        return journal.record(run, owner, wrapper, first, args, kwargs)
+
+    wrapper.is_recorded = True  # type: ignore[attr-defined]
+    return cast("F", wrapper)
+
+
+@cache
+def _is_handle(kind: type) -> bool:
+    members = (one for base in kind.__mro__ for one in vars(base).values())
+    return any(getattr(one, "is_recorded", None) is True for one in members)
+
+
+def state_of(run: Any) -> State:
+    """Return the state of a run now."""
+    carrier = run.carrier
+    return State(*carrier.state()) if run.is_virtual else State(carrier.now())
+
+
+def _listed(value: Any) -> Any:
+    return list(value) if hasattr(type(value), "__next__") else value
+
+
+def _kept(value: Any, size: list[int]) -> Any:
+    """Return a copy that later changes leave alone; add its memory to `size`."""
+    kind = type(value)
+    size[0] += ITEM_BYTES
+    if kind in (bytes, str):
+        size[0] += len(value)
+    elif kind in (list, tuple):
+        return kind([_kept(one, size) for one in value])
+    elif kind is dict:
+        return {name: _kept(one, size) for name, one in value.items()}
+    elif kind.__name__ == "Node" and hasattr(value, "_cluster"):
+        return NodeName(value.name)
+    return value
+
+
+def _given(value: Any, cluster: Cluster) -> Any:
+    """Return an argument as the call takes it: the inverse of `_kept`."""
+    kind = type(value)
+    if kind in (list, tuple):
+        return kind([_given(one, cluster) for one in value])
+    if kind is dict:
+        return {name: _given(one, cluster) for name, one in value.items()}
+    return cluster[str(value)] if kind is NodeName else value
+
+
+def spans(from_s: float, to_s: float) -> Iterator[float]:
+    """Yield short numbers that, added to a time one by one, give another exactly.
+
+    Examples
+    --------
+    >>> list(spans(0.1, 0.1 + 0.2))
+    [0.2]
+    """
+    while from_s < to_s:
+        exact_s = to_s - from_s
+        near = (exact_s, math.nextafter(exact_s, 0), math.nextafter(exact_s, math.inf))
+        tried = (*(round(exact_s, digits) for digits in range(13)), *near)
+        span_s = next((one for one in tried if from_s + one == to_s), exact_s / 2)
+        yield span_s
+        from_s += span_s
+
+
+def why_not_repeatable(cluster: Cluster, until_s: float) -> str:
+    """Return why the journal does not lead to a time of the run; empty if it does."""
+    if not cluster.journal.is_complete:
+        return (
+            f"the run has made {cluster.journal.count:,} calls, and its journal keeps "
+            f"only the latest {MAX_BYTES // 10**6} MB of them"
+        )
+    unrecorded_s = getattr(cluster.run.carrier, "unrecorded_s", math.inf)
+    if unrecorded_s <= until_s:
+        return (
+            f"at {unrecorded_s:.3f} s the run was changed through cluster.run, which "
+            "the journal does not record"
+        )
+    return ""
+
+
+def replay(cluster: Cluster, twin: Cluster, at_s: float, keep: int) -> None:
+    """Bring a new cluster to where another one was at a time.
+
+    Calls made at that time or later are left out, except for the first `keep`. A
+    protocol's method that was under way is started; for any other call that was, the
+    replay ends where that call began.
+
+    Raises
+    ------
+    ClusterError
+        If the replay differs from the original.
+    """
+    handles: dict[Owner, Any] = {None: twin}
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")  # the original run has given them
+        if twin.now() > at_s:
+            reason = (
+                f"cannot rewind to {at_s:g} s: the nodes were joining until "
+                f"{twin.now():g} s; choose a later time"
+            )
+            raise ClusterError(reason)
+        for entry in list(cluster.journal.entries):
+            if entry.before.at_s >= at_s and entry.number >= keep:
+                break
+            _advance(twin, entry.before.at_s)
+            _require_same(twin, entry.before)
+            args, kwargs = _given(entry.args, twin), _given(entry.kwargs, twin)
+            if entry.after.at_s > at_s and entry.number >= keep:
+                if entry.owner is None and entry.function.__name__ == "call":
+                    _begin(twin, *args, **kwargs)
+                elif entry.function.__name__ != "step":
+                    at_s = entry.before.at_s
+                break
+            first = entry.owner(twin) if callable(entry.owner) else handles[entry.owner]
+            try:
+                handles[entry.number] = entry.function(first, *args, **kwargs)
+            except Exception:
+                if entry.error is None:
+                    raise
+            _require_same(twin, entry.after)
+        passed = [one for one in cluster.journal.checkpoints if one.at_s <= at_s]
+        if passed and passed[-1].at_s > twin.now():
+            _advance(twin, passed[-1].at_s)
+            _require_same(twin, passed[-1])
+        _advance(twin, at_s)
+    twin.journal.checkpoints.extend(passed)
+    twin.journal.lock = cluster.journal.lock
+    twin.run.untold.clear()
+    twin.journal.rewinds = [*cluster.journal.rewinds, at_s]
+    for owner, old in list(cluster.journal.handles.items()):
+        if (new := owner(twin) if callable(owner) else handles.get(owner)) is not None:
+            new._replayed = new
+            old.__dict__ = new.__dict__
+            twin.journal.handles[owner] = old
+
+
+def _begin(
+    twin: Cluster,
+    index: int,
+    verb: str,
+    args: tuple[Any, ...] = (),
+    kwargs: dict[str, Any] | None = None,
+    timeout_s: float | None = None,
+) -> None:
+    twin.begin(index, verb, *args, **(kwargs or {}))
+
+
+def _advance(twin: Cluster, to_s: float) -> None:
+    for span_s in spans(twin.now(), to_s):
+        twin.run.carrier.advance(span_s)
+
+
+def _require_same(twin: Cluster, wanted: State) -> None:
+    if state_of(twin.run) != wanted:
+        raise _differs(wanted.at_s)
+
+
+def _differs(at_s: float) -> ClusterError:
+    return ClusterError(
+        f"cannot rewind: a replay from the seed differs from this run at {at_s:.3f} s. "
+        "A call was interrupted, or the protocol uses randomness or state outside its "
+        "Context. The cluster is unchanged; choose an earlier time"
+    )
