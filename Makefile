@@ -33,7 +33,7 @@ LABS := $(wildcard labs/*.ipynb)
 SOLVED_LABS := $(wildcard labs/source/*/*.ipynb)
 NBVAL := -n 3 --dist loadfile --nbval-lax --nbval-current-env --nbval-cell-timeout=120 --timeout=240
 
-.PHONY: wheel-test help env lab nbgrader test test-waiting test-computing course thorough quick lint types house fmt notebooks browser docs bench clean
+.PHONY: image docker-test wheel-test help env lab nbgrader test test-waiting test-computing course thorough quick lint types house fmt notebooks browser docs bench clean
 
 help:
 	@echo "make lab        JupyterLab on lectures and labs (ARGS=--no-browser is passed on)"
@@ -106,6 +106,13 @@ thorough: nbgrader course
 	$(BIN)/pytest $(NBVAL) $(SOLVED_LABS)
 
 nbgrader: $(VENV)/.nbgrader
+
+image:
+	docker/build.sh
+
+# All lectures inside the container: make docker-test ARGS="-m installs"
+docker-test: env image
+	$(BIN)/pytest -m "installs and not thorough" -rP tests/docker $(ARGS)
 
 # Installs the wheel into an empty environment, so it needs the package index.
 wheel-test: env

@@ -1,13 +1,56 @@
-# One p2pkit command in a container, as an ordinary user. See docker/README.md.
-FROM python:3.12-slim
+# The course and the kit, for an ordinary user. Build with `make image`; see README.md.
+# BASE is any Debian image with Python 3.11 or newer and its venv module.
+ARG BASE=python:3.11-slim-bookworm
 
-WORKDIR /opt/p2pkit
-COPY pyproject.toml constraints.txt README.md LICENSE ./
+# The libraries, in a stage of their own: changing a lecture does not reinstall them.
+FROM ${BASE} AS libraries
+WORKDIR /src
+COPY pyproject.toml constraints.txt ./
+COPY docker/wheelhouse ./docker/wheelhouse
+ENV PIP_CONSTRAINT=/src/constraints.txt PIP_FIND_LINKS=/src/docker/wheelhouse \
+    PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1
+ARG PIP_NO_INDEX=0
+RUN python3 -m venv /opt/p2pkit \
+    && python3 -c "import tomllib; \
+project = tomllib.load(open('pyproject.toml', 'rb'))['project']; \
+extras = 'view notebook capture clients fast student dask'.split(); \
+every = sum((project['optional-dependencies'][e] for e in extras), project['dependencies']); \
+print(*(one for one in every if not one.startswith('p2pkit')), sep='\n')" > requirements.txt \
+    && /opt/p2pkit/bin/pip install --no-compile -r requirements.txt \
+    && { /opt/p2pkit/bin/python -m compileall -qq -j 0 -x '/tests/' /opt/p2pkit/lib || true; }
+
+# The wheel holds the lectures and the released labs, and none of labs/source.
+FROM libraries AS wheel
+COPY README.md LICENSE ./
 COPY p2pkit ./p2pkit
-RUN pip install --no-cache-dir -c constraints.txt '.[capture,fast,view]'
+COPY notebooks ./notebooks
+COPY labs ./labs
+COPY docs ./docs
+RUN /opt/p2pkit/bin/pip wheel --no-deps --wheel-dir /dist .
 
-RUN useradd --create-home student
-USER student
+FROM ${BASE}
+# iproute2 and nftables build NATs, tshark dissects packets, acl shares the work folder.
+# Debian keeps only the current version of a package, so these cannot be pinned.
+# hadolint ignore=DL3008
+RUN apt-get update -qq \
+    && DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends \
+        acl iproute2 nftables tshark \
+    && apt-get clean && rm -rf /var/lib/apt/lists/* \
+    && useradd --uid 1000 --no-create-home --home-dir /student --shell /bin/bash student \
+    && install -d -m 1777 /student /student/p2pkit-course
+COPY --from=libraries /opt/p2pkit /opt/p2pkit
+COPY --from=wheel /dist /dist
+# Without an index, this also proves that the first stage installed all requirements.
+RUN for wheel in /dist/*.whl; do \
+        /opt/p2pkit/bin/pip install -q --no-cache-dir --no-index "${wheel}[student,dask]"; \
+    done && rm -r /dist
 
+# The home folder is writable for any `--user`, so that files can belong to the caller.
+ENV PATH=/opt/p2pkit/bin:$PATH HOME=/student LANG=C.UTF-8 JUPYTER_PORT=8888
+USER 1000
+WORKDIR /student/p2pkit-course
+EXPOSE 8888
+HEALTHCHECK --interval=5s --timeout=20s --start-period=120s CMD ["python", "-c", \
+    "import os, urllib.request as r; r.build_opener(r.ProxyHandler({})).open('http://127.0.0.1:%s/api' % os.environ['JUPYTER_PORT'])"]
 ENTRYPOINT ["p2pkit"]
 CMD ["doctor"]

@@ -32,12 +32,12 @@ class Finding(NamedTuple):
 
 
 def python() -> Probed:
-    """Tell the version of Python."""
+    """Report the version of Python."""
     return "ok", f"{sys.version.split()[0]} on {sys.platform}", ""
 
 
 def addresses() -> Probed:
-    """Tell whether nodes may each have a loopback address of their own."""
+    """Check whether nodes may each have a loopback address of their own."""
     try:
         _bind("127.0.0.1")
     except OSError as error:
@@ -51,7 +51,7 @@ def addresses() -> Probed:
 
 
 def receive_buffer() -> Probed:
-    """Tell how many bytes of a datagram socket's receive buffer are granted."""
+    """Check how many bytes of a datagram socket's receive buffer are granted."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, WANTED_BUFFER_BYTES)
         granted = probe.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF)
@@ -59,12 +59,12 @@ def receive_buffer() -> Probed:
         granted //= 2  # Linux reports twice what it grants, for its own bookkeeping
     if granted >= WANTED_BUFFER_BYTES:
         return "ok", f"{granted:,} bytes", ""
-    advice = "Bursts may be lost. With rights: sysctl -w net.core.rmem_max=4194304"
+    advice = "Bursts may be lost. As root: sysctl -w net.core.rmem_max=4194304"
     return "limited", f"{granted:,} of {WANTED_BUFFER_BYTES:,} bytes", advice
 
 
 def open_files() -> Probed:
-    """Tell how many files and sockets one process may have open."""
+    """Check how many files and sockets one process may have open."""
     try:
         import resource
     except ModuleNotFoundError:
@@ -79,7 +79,7 @@ def open_files() -> Probed:
 
 
 def private_network() -> Probed:
-    """Tell whether a cluster can have a network of its own without any rights.
+    """Check whether a cluster can have a network of its own without root.
 
     A child goes in, sets it up, and opens the sockets that it is for.
     """
@@ -93,31 +93,33 @@ def private_network() -> Probed:
 
 
 def routers() -> Probed:
-    """Tell whether the programs are there that build routers in a private network."""
-    from p2pkit.cluster.routers.namespaces import PACKAGES, lacking_program
+    """Check whether NATs can be built on real sockets, by building one."""
+    from p2pkit.cluster.routers.namespaces import why_no_routers
 
-    if advice := lacking_program():
-        return "limited", "in virtual time alone", advice
-    return "ok", f"found {', '.join(PACKAGES)}", ""
+    if advice := why_no_routers():
+        return "limited", "NATs in virtual time only", advice
+    return "ok", "built a NAT with nftables", ""
 
 
 def packet_socket() -> Probed:
-    """Tell whether packets can be captured from the machine's loopback."""
+    """Check whether packets can be captured on the host's loopback interface."""
     from p2pkit.net.node import open_socket
 
+    taps = "Captures use the nodes' own taps."
     family = getattr(socket, "AF_PACKET", None)
     if family is None:
-        return "limited", "no packet sockets here", "Each node's tap sees the same."
+        return "limited", "no packet sockets here", taps
     try:
         open_socket(family, socket.SOCK_RAW).close()
     except OSError as error:
-        advice = 'Capture in network="private", or use each node\'s tap.'
+        private = ' To sniff real packets, pass network="private".'
+        advice = taps + (private if private_network()[0] == "ok" else "")
         return "limited", error.strerror or str(error), advice
     return "ok", "raw packet socket", ""
 
 
 def grading() -> Probed:
-    """Tell whether `p2pkit grade` can hold student code, by putting up its walls."""
+    """Check whether `p2pkit grade` can isolate student code."""
     from p2pkit.classroom.grading.notebooks import why_not_visible
     from p2pkit.classroom.sandbox.sandbox import why_no_sandbox
 
@@ -125,11 +127,11 @@ def grading() -> Probed:
         return "missing", why, "Grade on Linux, or in a virtual machine of Linux."
     if why := why_not_visible():
         return "limited", why, "Grades are the same; notebooks are not run with nbval."
-    return "ok", "sandbox, and walls for notebooks", ""
+    return "ok", "sandbox for code and for notebooks", ""
 
 
 def browser() -> Probed:
-    """Tell which browser can show live pages."""
+    """Check which browser can show live pages."""
     for name in BROWSERS:
         if path := shutil.which(name):
             return "ok", path, ""
@@ -139,14 +141,14 @@ def browser() -> Probed:
 
 
 def tshark() -> Probed:
-    """Tell whether tshark is here to name packets."""
+    """Check whether tshark is here to name packets."""
     if path := shutil.which("tshark"):
         return "ok", path, ""
     return "limited", "none", "Optional: install the package tshark or wireshark."
 
 
 def package(name: str, extra: str, purpose: str) -> Probed:
-    """Tell whether an optional package is installed, and which extra brings it."""
+    """Check whether an optional package is installed, and which extra brings it."""
     if find_spec(name) is None:
         advice = f"For {purpose}: {install_line(extra)}"
         return "missing", "not installed", advice
@@ -172,7 +174,7 @@ CHECKS: dict[str, Callable[[], tuple[str, str, str]]] = {
     "pandas": lambda: package("pandas", "view", "tables"),
     "matplotlib": lambda: package("matplotlib", "view", "plots"),
     "scapy": lambda: package("scapy", "capture", "packets"),
-    "libtorrent": lambda: package("libtorrent", "clients", "foreign clients"),
+    "libtorrent": lambda: package("libtorrent", "clients", "third-party clients"),
     "uvloop": lambda: package("uvloop", "fast", "a faster event loop"),
 }
 
@@ -204,7 +206,7 @@ def _print_table(findings: list[Finding]) -> None:
     Console(file=sys.stdout).print(table)
 
 
-# Probes: small experiments that tell what this machine allows.
+# Probes: small experiments that show what this machine allows.
 #
 # Each returns a state (``ok``, ``limited`` or ``missing``), what was found, and what to
 # do about it. None of them changes anything or leaves anything behind.
@@ -215,7 +217,7 @@ WANTED_BUFFER_BYTES = 1 << 20
 """Receive buffer a node asks for."""
 
 WANTED_FILES = 4096
-"""Open files for a thousand nodes in a process, each with a socket, and room."""
+"""Open files for a thousand nodes in a process, each with a socket, and a margin."""
 
 BROWSERS = ("chromium", "chromium-browser", "google-chrome", "chrome", "firefox")
 

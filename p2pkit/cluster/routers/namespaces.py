@@ -10,6 +10,7 @@ step into a home only to make a socket, which stays there.
 
 from __future__ import annotations
 
+import errno
 import os
 import shutil
 import socket
@@ -25,13 +26,16 @@ import msgspec
 
 from p2pkit.cluster.processes.private import (
     CLONE_NEWNET,
+    PROBE_S,
     call_libc,
-    why_no_private_network,
+    enter_private_network,
 )
 from p2pkit.core import ClusterError, P2PError, TransportError
+from p2pkit.core.driver import command
 from p2pkit.faults.nat import Home
 
 HERE = "/proc/thread-self/ns/net"
+PROBE = "--probe"
 PACKAGES = {"ip": "iproute2", "nft": "nftables", "nsenter": "util-linux"}
 
 LINK = "address 02:00:00:00:00:01 arp off up"
@@ -98,17 +102,19 @@ def program(name: str) -> str:
 
 
 def why_no_routers() -> str:
-    """Return what this machine lacks for routers on sockets; empty if nothing."""
-    return lacking_program() or str(why_no_private_network() or "")
+    """Return why NATs cannot be built on real sockets here; empty if they can.
 
-
-def lacking_program() -> str:
-    """Return which program to install; empty if all are there."""
+    A child process builds one: kernels and containers refuse different steps.
+    """
     try:
         for name in PACKAGES:
             program(name)
-    except ClusterError as error:
+        probe = [*command(__name__), PROBE]
+        done = subprocess.run(probe, capture_output=True, text=True, timeout=PROBE_S)
+    except (ClusterError, OSError, subprocess.TimeoutExpired) as error:
         return str(error)
+    if done.returncode:
+        return done.stderr.strip() or f"the probe ended with status {done.returncode}"
     return ""
 
 
@@ -128,10 +134,15 @@ def entered(namespace: str) -> Iterator[None]:
 
 
 def main() -> None:
-    """Build the routers that a folder names, then hand out sockets that capture."""
-    folder, network = Path(sys.argv[1]), sys.argv[2]
-    homes = msgspec.json.decode((folder / "homes").read_bytes(), type=list[Home])
+    """Build the NATs that a folder describes, then hand out capturing sockets."""
     try:
+        if sys.argv[1] == PROBE:
+            enter_private_network()
+            home = Home("full-cone", "198.18.0.1", (("10.0.0.2", 7000),))
+            _build([home], "198.18.0.0/15")
+            return
+        folder, network = Path(sys.argv[1]), sys.argv[2]
+        homes = msgspec.json.decode((folder / "homes").read_bytes(), type=list[Home])
         built = _build(homes, network)
     except (OSError, P2PError) as error:
         sys.exit(str(error))
@@ -209,7 +220,16 @@ def _prepare(ip_forward: int) -> None:
 
 
 def _set(name: str, value: int) -> None:
-    Path("/proc/sys/net", name).write_text(str(value))
+    try:
+        Path("/proc/sys/net", name).write_text(str(value))
+    except OSError as error:
+        if error.errno != errno.EROFS:
+            raise
+        reason = (
+            "a NAT needs its own network settings, but /proc/sys is read-only; "
+            "in Docker, pass --security-opt systempaths=unconfined"
+        )
+        raise ClusterError(reason) from error
 
 
 def _run(name: str, option: str, *lines: str) -> None:

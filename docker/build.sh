@@ -1,0 +1,41 @@
+#!/usr/bin/env bash
+# Builds the image. Usage: [BASE=image] [TAG=name] docker/build.sh
+# If the default base cannot be pulled, one is made with debootstrap, and the Python
+# packages are downloaded outside the build, with this machine's pip configuration.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+tag=${TAG:-p2pkit}
+base=${BASE:-$(sed -n 's/^ARG BASE=//p' docker/Dockerfile)}
+local_base=p2pkit-base:bookworm
+
+fail() { echo "cannot build the image: $*" >&2; exit 1; }
+have() { docker image inspect "$1" &>/dev/null; }
+
+docker info &>/dev/null || fail "no Docker engine answers; start Docker and run this again"
+if [[ $base != "$local_base" ]]; then
+    if have "$base" || docker pull -q "$base"; then
+        exec docker build -f docker/Dockerfile --build-arg BASE="$base" -t "$tag" .
+    fi
+    [[ -z ${BASE:-} ]] || fail "BASE=$BASE is neither here nor can it be pulled"
+    echo "$base cannot be pulled; using the local base $local_base." >&2
+fi
+
+scratch=$(mktemp -d)
+trap 'rm -rf --one-file-system "$scratch" docker/wheelhouse/*.whl' EXIT
+if ! have "$local_base"; then
+    [[ $EUID -eq 0 ]] || fail "making a local base needs root; use sudo, or set BASE"
+    if ! command -v debootstrap >/dev/null; then
+        apt-get update -qq && apt-get install -qq -y debootstrap ||
+            fail "making a local base needs debootstrap; install it, or set BASE"
+    fi
+    debootstrap --variant=minbase --include=python3-venv bookworm "$scratch/root" \
+        >"$scratch/log" || fail "debootstrap failed: $(tail -n 3 "$scratch/log")"
+    rm -rf "$scratch"/root/var/{cache/apt/archives/*.deb,lib/apt/lists/*}
+    tar -C "$scratch/root" -c . |
+        docker import -c 'ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin' - "$local_base"
+fi
+python3 -m pip download -q --only-binary=:all: --python-version 3.11 \
+    -c constraints.txt -d docker/wheelhouse '.[student,dask]' hatchling
+docker build -f docker/Dockerfile --network host --force-rm \
+    --build-arg BASE="$local_base" --build-arg PIP_NO_INDEX=1 -t "$tag" .

@@ -1,0 +1,50 @@
+"""Runs in the lab container: drives a cluster, and reports each step as a JSON line."""
+
+import json
+import random
+import sys
+
+from p2pkit import Cluster, DaskLauncher
+from p2pkit.protocols import Kademlia
+
+NODES, LOOKUPS = 200, 1000
+
+
+def report(**figures):
+    sys.stdout.write(json.dumps(figures) + "\n")
+    sys.stdout.flush()
+
+
+def alive(cluster):
+    states = cluster.graph().nodes("state")
+    return [cluster[name] for name, state in states if state == "alive"]
+
+
+def found(cluster, nodes, count):
+    """Return how many lookups of one of `nodes` by another one find it."""
+    rng = random.Random(7)
+    pairs = [rng.sample(nodes, 2) for _ in range(count)]
+    calls = ((a.name, "lookup", (b.id,)) for a, b in pairs)
+    results = zip(cluster.call_many(calls), pairs, strict=True)
+    return sum(closest[0].id == b.id for closest, (_, b) in results)
+
+
+def main():
+    launcher = DaskLauncher(workers=4, timeout_s=180)
+    with Cluster(Kademlia, NODES, seed=7, launcher=launcher, timeout_s=300) as cluster:
+        nodes = list(cluster.wait_ready())
+        with cluster.capture() as packets:
+            right = found(cluster, nodes, LOOKUPS)
+        hosts = sorted({one.address[0] for one in nodes})
+        report(hosts=hosts, found=right, packets=len(packets))
+        for line in sys.stdin:  # the address of a worker that was just taken away
+            left = {one.name for one in nodes if one.address[0] != line.strip()}
+            while {one.name for one in alive(cluster)} != left:
+                cluster.advance(0.1)
+            report(alive=len(left))
+            nodes = alive(cluster)
+            report(found=found(cluster, nodes, 100))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,135 @@
+"""The image as students and teachers use it. Run by `make docker-test`."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+
+import nbformat
+import pytest
+
+from tests.docker.conftest import IMAGE, ROOT, run
+from tests.notebooks.lectures import LECTURES, STORED_SEED, under_test
+from tests.solutions import SOURCE, files_in, leaks
+
+pytestmark = [pytest.mark.installs, pytest.mark.timeout(600)]
+PROBES = ("private network", "routers", "grading")
+WITH_NAMESPACES = ("00_start_here", "inside_a_packet", "behind_routers")
+WAIT_MS = 120_000
+
+
+def states(report):
+    return {one["name"]: one["state"] for one in json.loads(report)}
+
+
+def test_the_image_has_no_solutions(tmp_path):
+    folder = "/opt/p2pkit/lib/python3*/site-packages/p2pkit"
+    pack = f"tar -c --exclude=__pycache__ {folder} /student"
+    with (tmp_path / "kit.tar").open("wb") as archive:
+        command = ["docker", "run", "--rm", "--entrypoint=sh", IMAGE, "-c", pack]
+        subprocess.run(command, stdout=archive, check=True)
+    files = dict(files_in(tmp_path / "kit.tar"))
+
+    assert any(name.endswith("course/labs/lab1_gossip.ipynb") for name in files)
+    assert leaks(files.items()) == []
+
+
+def test_doctor_reports_what_dockers_defaults_refuse():
+    report = run("docker", "run", "--rm", "--network=none", IMAGE, "doctor", "--json")
+
+    assert [states(report)[one] for one in PROBES] == ["limited"] * 3
+    assert 'pass network=\\"private\\"' not in report
+
+
+def test_under_compose_everything_works_without_root_or_capabilities(project):
+    project.up()
+
+    found = states(project("exec", "-T", "lab", "p2pkit", "doctor", "--json"))
+    status = project("exec", "-T", "lab", "cat", "/proc/self/status")
+
+    assert [found[one] for one in PROBES] == ["ok"] * 3
+    assert re.search(r"Uid:\s+1000\s", status)
+    assert re.search(r"CapBnd:\s+0+\n", status)
+
+
+def test_the_tour_runs_in_a_browser_and_edits_survive_a_restart(project, visitor):
+    if os.geteuid() == 0:
+        os.chown(project.work, 1234, 1234)  # a host user who is not the container's
+    tab = visitor.tab
+    tab.set_default_timeout(WAIT_MS)
+    tab.goto(project.up())
+    tab.get_by_text("Python 3 (ipykernel) | Idle").wait_for()
+    tab.locator(".jp-Notebook .jp-Cell").first.click()
+    for _ in range(tab.locator(".jp-Notebook .jp-Cell").count()):
+        tab.keyboard.press("Shift+Enter")
+        if "watch(" in tab.locator(".jp-Cell.jp-mod-active").inner_text():
+            break
+    tab.keyboard.press("Control+Enter")
+    view = tab.locator(".p2pkit[data-drawn]").first
+    view.wait_for()
+    first = view.screenshot()
+    assert any(view.screenshot() != first for _ in range(200)), "the view stands still"
+    with tab.expect_response(
+        lambda reply: reply.request.method == "PUT" and "start_here" in reply.url
+    ):
+        tab.keyboard.press("Control+s")
+    tab.goto("about:blank")
+    project.down()
+    (tour,) = project.work.glob("lectures/*/01_start_here.ipynb")
+    saved = tour.read_text("utf-8")
+    as_owner = {"user": 1234} if os.geteuid() == 0 else {}
+    with tour.open("rb") as file:  # by descriptor: pytest's folders are private
+        edit = f"echo >> /dev/fd/{file.fileno()}"
+        run("sh", "-c", edit, pass_fds=[file.fileno()], **as_owner)
+
+    project.up()
+
+    assert "p2pkit-still" in saved
+    assert tour.read_text("utf-8") == saved + "\n"
+
+
+@pytest.mark.timeout(3600)
+@pytest.mark.parametrize(
+    "is_chosen",
+    [
+        pytest.param(WITH_NAMESPACES.__contains__, id="with_namespaces"),
+        pytest.param(
+            lambda name: name not in WITH_NAMESPACES,
+            id="others",
+            marks=pytest.mark.thorough,
+        ),
+    ],
+)
+def test_lectures_pass_inside(project, is_chosen):
+    names = [one.name for one in LECTURES if is_chosen(one.stem)]
+    for lecture in LECTURES:
+        nbformat.write(under_test(lecture, STORED_SEED), project.work / lecture.name)
+    project.up()
+
+    nbval = ["--nbval-lax", "--nbval-current-env", "--nbval-cell-timeout=240"]
+    said = project("exec", "-T", "lab", "pytest", "-q", *nbval, *names)
+
+    assert " passed" in said
+
+
+def test_the_documented_command_gives_a_stored_submission_its_points(tmp_path):
+    stored = SOURCE / "stored-0.1.0"
+    shutil.copytree(stored / "submissions", tmp_path / "submissions")
+    shutil.copytree(SOURCE / "lab1_gossip", tmp_path / "labs/source/lab1_gossip")
+    shutil.copytree(ROOT / "docker", tmp_path / "docker")
+    page = (ROOT / "docker/README.md").read_text("utf-8")
+    (command,) = re.findall(r"(?s)```sh\n(docker run .*?)\n```", page)
+    secret = (stored / "course-secret.txt").read_text("utf-8").strip()
+
+    run(
+        "bash",
+        "-c",
+        command.replace(" p2pkit grade ", f" {IMAGE} grade --personal "),
+        cwd=tmp_path,
+        env=os.environ | {"P2PKIT_COURSE_SECRET": secret},
+    )
+
+    (inside,) = json.loads((tmp_path / "grades/grades.json").read_text("utf-8"))
+    (outside,) = json.loads((stored / "grades/grades.json").read_text("utf-8"))
+    assert inside["earned"] == outside["earned"] == 100
