@@ -12,12 +12,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from html import escape
 from math import cos, hypot, pi, sin
 from pathlib import Path
 from typing import Any
 
 from p2pkit.view.svg import Point, save, svg_image
+from p2pkit.view.text import escape
 
 COLORS = {
     "gray": ("#eceff3", "#5b6470"),

@@ -18,6 +18,7 @@ from p2pkit.observe.snapshot import NodeSnapshot
 from p2pkit.protocols.bittorrent import PieceVerified
 from p2pkit.view.picture import FAILED_COLOR, HOP_COLORS, WAVE
 from p2pkit.view.plots import axes_or_new
+from p2pkit.view.text import literal
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -51,7 +52,9 @@ def buckets(node: NodeSnapshot, others: Iterable[int], ax: Axes | None = None) -
     ax.set_xlim(0, 1.24)
     ax.set_xticks([0, 0.25, 0.5, 0.75, 1], ["0", "¼", "½", "¾", "1"])
     ax.set_xlabel("place in the id space, as a fraction of it")
-    ax.annotate(f" {node.name} is here", (node.id / space, -0.6), color="#cc3311")
+    ax.annotate(
+        f" {literal(node.name)} is here", (node.id / space, -0.6), color="#cc3311"
+    )
     ax.spines[["top", "right", "left"]].set_visible(False)
     ax.tick_params(left=False)
     return ax
@@ -118,7 +121,7 @@ def _draw_step(
     ax.barh(number, took_ms, left=begin_ms, height=0.62, **_bar(step))
     bits = (step.peer ^ finished.target).bit_length()
     name = named.get(step.peer, short(step.peer))
-    said = f"  {name}, hop {step.hop}, {bits} bits"
+    said = f"  {literal(name)}, hop {step.hop}, {bits} bits"
     ax.annotate(said, (begin_ms + took_ms, number), va="center", fontsize=8)
 
 
@@ -171,7 +174,7 @@ def pieces(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
     colors = ramp.from_list("wave", WAVE)
     drawn = ax.imshow(times, aspect="auto", cmap=colors, interpolation="nearest")
     ax.figure.colorbar(drawn, ax=ax, label="seconds after the first")
-    ax.set_yticks(range(len(names)), names, fontsize=7)
+    ax.set_yticks(range(len(names)), list(map(literal, names)), fontsize=7)
     return say(ax, "", "piece", "peer")
 
 

@@ -11,7 +11,6 @@ import json
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from html import escape
 from math import floor, hypot, log10
 from pathlib import Path
 from statistics import median
@@ -23,6 +22,7 @@ from p2pkit.observe.paths import ANSWERED, hops_of, labels, name_of
 from p2pkit.view.layout import natural
 from p2pkit.view.picture import KEY_COLOR, message_colors
 from p2pkit.view.svg import Point, save, svg_image
+from p2pkit.view.text import escape
 
 
 def space_time(

@@ -18,6 +18,7 @@ from p2pkit.observe.capture.ledger import Ledger
 from p2pkit.view.layout import natural
 from p2pkit.view.plots import RECEIVED, SENT, axes_or_new, draw_rates, legend_beside
 from p2pkit.view.series import STEPS, Rates
+from p2pkit.view.text import literal
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -114,7 +115,9 @@ def talkers(packets: Any, most: int = 10, ax: Axes | None = None) -> Axes:
     ax = axes_or_new(ax)
     rows = range(len(found))
     ax.barh(rows, [size / 1000 for *_, size in found], color=SENT, height=0.7)
-    ax.set_yticks(list(rows), [f"{first} and {second}" for first, second, *_ in found])
+    ax.set_yticks(
+        list(rows), [literal(f"{first} and {second}") for first, second, *_ in found]
+    )
     for row, (_, _, count, size) in zip(rows, found, strict=True):
         ax.annotate(f" {count:,}", (size / 1000, row), va="center", fontsize=8)
     ax.margins(x=0.12)  # room for the counts
@@ -145,7 +148,9 @@ def _name_ticks(set_ticks: Any, names: list[str], rotation: int = 0) -> None:
     """Name the places along an axis: every one, or few enough to be read."""
     step = -(-len(names) // MOST_NAMES) or 1
     places = list(range(0, len(names), step))
-    set_ticks(places, [names[i] for i in places], rotation=rotation, fontsize=7)
+    set_ticks(
+        places, [literal(names[i]) for i in places], rotation=rotation, fontsize=7
+    )
 
 
 # --- the numbers behind them ----------------------------------------------------------

@@ -17,6 +17,7 @@ from p2pkit.core.libraries import load as load_module
 from p2pkit.observe.paths import operations
 from p2pkit.view import series
 from p2pkit.view.picture import MESSAGE_COLORS, message_colors
+from p2pkit.view.text import literal
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -86,7 +87,7 @@ def bytes_by_message(counters: Counters, ax: Axes | None = None) -> Axes:
         hatch="//",
         label="received",
     )
-    ax.set_yticks(list(rows), names)
+    ax.set_yticks(list(rows), list(map(literal, names)))
     ax.set_xlabel("payload in kB (headers not counted)")
     ax.set_title("Bytes by type of message")
     legend_beside(ax)
@@ -114,7 +115,7 @@ def draw_rates(rates: series.Rates, ax: Axes) -> Axes:
     colors = message_colors(curves)
     for number, (kind, row) in enumerate(curves.items()):
         ax.stairs(
-            row, edges_s, baseline=None, label=kind, linewidth=1.6,
+            row, edges_s, baseline=None, label=literal(kind), linewidth=1.6,
             color=colors[kind],
             linestyle=DASHES[number % len(DASHES)],
         )  # fmt: skip

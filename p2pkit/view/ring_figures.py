@@ -16,6 +16,7 @@ from p2pkit.observe.snapshot import NodeSnapshot
 from p2pkit.protocols.hashing import Key, Placement, Ring
 from p2pkit.protocols.hashing.placement import HASHES, hash_of
 from p2pkit.view.figures import axes
+from p2pkit.view.text import literal
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -122,7 +123,7 @@ def moves(
         )
         said = f" {sum(moved) / len(moved):.0%} move"
         ax.annotate(said, (len(ordered), row), va="center", fontsize=9)
-    ax.set_yticks(range(len(changes)), list(changes))
+    ax.set_yticks(range(len(changes)), list(map(literal, changes)))
     ax.set_ylim(len(changes) - 0.45, -0.55)
     ax.set_xlim(0, len(ordered) * 1.14)
     ax.set_xticks([])
@@ -146,7 +147,7 @@ def _say(ax: Axes, position: float, text: str, color: str = "#000000") -> None:
     x, y = place(position, 1.13)
     side = "left" if x > 0.2 else "right" if x < -0.2 else "center"
     up = "bottom" if y > 0.9 else "top" if y < -0.9 else "center"
-    ax.annotate(text, (x, y), ha=side, va=up, fontsize=9)
+    ax.annotate(literal(text), (x, y), ha=side, va=up, fontsize=9)
 
 
 def fingers(node: NodeSnapshot, others: Iterable[int], ax: Axes | None = None) -> Axes:
@@ -253,14 +254,14 @@ def _draw_moment(ax: Axes, moment: Moment, seats: Mapping[str, float]) -> None:
             ax.plot(*_columns([place(at)]), "o", color=DARK, markersize=9)
         if name in members or name in moment.gone:
             x, y = place(at, 1.36)  # beyond the cross
-            ax.annotate(name, (x, y), ha="center", va="center", fontsize=9)
+            ax.annotate(literal(name), (x, y), ha="center", va="center", fontsize=9)
     for one in moment.ring:
         after, before = one.successors[0], one.predecessor
         _arrow(ax, seats[one.name], seats[after], RED if after in moment.gone else DARK)
         if before is not None:
             _arrow(ax, seats[one.name], seats[before], FAINT, dashed=True)
     ax.set_ylim(-1.0, 1.5)  # room for the name on top
-    ax.set_title(str(moment), fontsize=10)
+    ax.set_title(literal(moment), fontsize=10)
 
 
 def _circle(ax: Axes, places: Iterable[float], own: float, name: str) -> None:

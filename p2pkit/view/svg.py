@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 from collections import Counter
 from collections.abc import Sequence
-from html import escape
 from math import ceil, cos, dist, hypot, pi, sin
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -14,6 +13,7 @@ from p2pkit.core import LocalProtocolError
 from p2pkit.core.libraries import load
 from p2pkit.view.layout import Place, turn_of
 from p2pkit.view.picture import KEY_COLOR, Dot, Entry, Line, Picture, Strand
+from p2pkit.view.text import escape
 
 # A picture in pixels: where dots, lines, names and the legend stand.
 

@@ -31,8 +31,6 @@ if TYPE_CHECKING:
     from p2pkit.observe.capture.reading import Reading
     from p2pkit.observe.frames import Film, Flight
 
-LIST_LIMIT = 200
-"""Packets dissected at once, unless told otherwise."""
 
 RECENT_RINGS = 4
 """Blocks of a ring, a megabyte each, that `Packets.recent` looks at."""
@@ -146,7 +144,7 @@ class Packets:
             int(records.link[index]),
         )
 
-    def packets(self, mask: Any = None, limit: int = LIST_LIMIT) -> PacketList:
+    def packets(self, mask: Any = None, limit: int | None = None) -> PacketList:
         """Return some packets dissected, as scapy's own functions take them.
 
         Parameters
@@ -154,8 +152,8 @@ class Packets:
         mask : array or Series of bool, optional
             One truth for each packet, such as a condition on `table`; all if not
             given.
-        limit : int
-            How many at most, the first ones: each takes a fraction of a millisecond.
+        limit : int, optional
+            Return only the first so many. Dissecting takes about 0.2 ms a packet.
 
         Raises
         ------

@@ -319,14 +319,13 @@ class Cut(NamedTuple):
 class Cutter:
     """One direction of a stream: what has come of it, and where messages end.
 
-    A stream that is seen from its middle on, or with a hole in it, has lost its place.
-    It is found again where a segment begins with a message: nodes write whole messages,
-    so most segments do, and those in the middle of a long one do not decode. What is
-    passed over until then is counted.
+    After a gap, or if the capture began midstream, message boundaries are unknown. The
+    cutter resynchronizes at the first segment from which all messages decode. A framing
+    may help: its ``resume()`` returns the framing to use from midstream, and that one's
+    ``landmark`` pattern finds a boundary inside a segment.
 
-    `wire`: what is spoken; has a framing. `is_whole`: whether the stream is seen from
-    its first byte on. `unread_bytes`: bytes passed over, because nobody can tell where
-    messages begin in them.
+    `wire`: the protocol; has a framing. `is_whole`: whether the stream is seen from its
+    first byte on. `unread_bytes`: bytes skipped while resynchronizing.
     """
 
     def __init__(self, wire: Wire, *, is_whole: bool) -> None:
@@ -355,7 +354,10 @@ class Cutter:
             return []
         self._buffer += piece.data
         if not self._has_place:
-            self._sizes.append(len(piece.data))
+            landmark = getattr(self._begun(b""), "landmark", None)
+            found = landmark and landmark.search(piece.data, 1)
+            at = found.start() if found else 0
+            self._sizes += filter(None, (at, len(piece.data) - at))
             self._seek()
         return self._split(piece.packet) if self._has_place else []
 
@@ -408,13 +410,15 @@ class Cutter:
                 continue
             if not found:
                 answer = None
-            elif self.wire.is_message(found[0]):
+            elif found[0] and all(map(self.wire.is_message, found)):
+                # An empty message proves nothing: zeros in a payload look like one.
                 self._framing = self._begun(opening)
                 return True
         return answer
 
     def _begun(self, opening: bytes) -> Framing:
         assert self.wire.framing is not None
-        framing = self.wire.framing.start()
+        start = getattr(self.wire.framing, "resume", self.wire.framing.start)
+        framing: Framing = start()
         framing.split(bytearray(opening))
         return framing

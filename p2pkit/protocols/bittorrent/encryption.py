@@ -66,6 +66,10 @@ class PeerStream:
         """Return what cuts one more stream."""
         return PeerStream()
 
+    def resume(self) -> PeerFraming:
+        """Return the framing for a capture that joins a stream after its handshake."""
+        return self._framing
+
     def wrap(self, payload: bytes) -> bytes:
         """Return the bytes to write for one message."""
         secret = Secret.read(payload)
@@ -86,7 +90,7 @@ class PeerStream:
             if len(buffer) < len(OPENING[:4]):
                 return []
             is_open = buffer.startswith(OPENING[:4]) or self._is_begun
-            # A length comes first in what is heard from the middle on.
+            # A length without a handshake is an error of a plain peer, not a key.
             if is_open or int.from_bytes(buffer[:4], "big") <= MAX_MESSAGE_BYTES:
                 self._steps = None
         if self._steps is None and self._encrypt is None:

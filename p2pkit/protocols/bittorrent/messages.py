@@ -9,6 +9,7 @@ Read next: ``pieces.py``.
 
 from __future__ import annotations
 
+import re
 import struct
 from typing import Annotated, Any, ClassVar, Literal, Self
 
@@ -333,6 +334,9 @@ class PeerFraming:
     A stream need not be remembered: read as a length, the first bytes of a handshake
     would announce 323 MB.
     """
+
+    # The header of a full block at an aligned offset; captures resynchronize there.
+    landmark = re.compile(rb"\0\0\x40\x09\x07\0.{5}[\0\x40\x80\xc0]\0", re.DOTALL)
 
     def start(self) -> Self:
         """Return this framing: every stream is cut alike."""

@@ -11,6 +11,7 @@ from p2pkit.core import LocalProtocolError, Record
 from p2pkit.protocols.streaming import Buffered, Stalled
 from p2pkit.view.figures import KNOWN, LINES, axes, say
 from p2pkit.view.picture import FAILED_COLOR
+from p2pkit.view.text import literal
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -47,7 +48,9 @@ def buffers(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
         tops = [y + 0.45 - 0.9 * level_s / full_s for _, level_s in outline]
         ax.fill_between([x for x, _ in outline], y + 0.45, tops, color=KNOWN, lw=0)
     step = -(-len(names) // MOST_NAMES)
-    ax.set_yticks(range(0, len(names), step), names[::step], fontsize=7)
+    ax.set_yticks(
+        range(0, len(names), step), list(map(literal, names[::step])), fontsize=7
+    )
     ax.set_ylim(len(names) - 0.5, -0.5)
     ax.spines[["top", "right"]].set_visible(False)
     return say(ax, "", "seconds", f"buffer (a row is {full_s:.1f} s); hatched: stall")

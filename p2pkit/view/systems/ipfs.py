@@ -10,6 +10,7 @@ from p2pkit.protocols.ipfs import Blocks, Cid
 from p2pkit.protocols.ipfs.dag import walk
 from p2pkit.protocols.ipfs.unixfs import DagNode, Kind
 from p2pkit.view.figures import axes
+from p2pkit.view.text import printable
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -59,7 +60,7 @@ def dag(
             (x, y), (to_x, to_y) = places[cid], places[child]
             ax.text(
                 (x + to_x) / 2, (y + to_y) / 2,
-                b"\n".join(names).decode(errors="replace"),
+                printable(b"\n".join(names).decode(errors="replace")),
                 ha="center", va="center", size=8, parse_math=False,
                 bbox={"fc": "white", "ec": "none", "pad": 1},
             )  # fmt: skip

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from p2pkit.core import short
 from p2pkit.observe.fragments import fragments_left, placement
 from p2pkit.view.figures import KNOWN, RANGE, UNKNOWN, axes
+from p2pkit.view.text import literal
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -45,7 +46,7 @@ def fragments(cluster: Any, ax: Axes | None = None) -> Axes:
             ax.text(columns[name], y, str(index), color=ink, size=8, **CENTERED)
         ink, note = (LOST, ", too few") if left[key] < k else ("black", "")
         ax.text(len(columns), y, f"{left[key]} of {n}{note}", color=ink, va="center")
-    ax.set_xticks(range(len(columns)), list(columns), rotation=90)
+    ax.set_xticks(range(len(columns)), list(map(literal, columns)), rotation=90)
     ax.set_yticks(range(len(rows)), [short(key) for key, _ in rows], family="monospace")
     ax.set(xlim=(-0.6, len(columns) - 0.4), ylim=(len(rows) - 0.4, -0.6), ylabel="key")
     cut = f", {MAX_ROWS} shown" if len(left) > MAX_ROWS else ""

@@ -1,0 +1,24 @@
+"""Names from users stay text: in SVG, in HTML and in matplotlib's labels."""
+
+from __future__ import annotations
+
+import html
+import re
+
+UNPRINTABLE = re.compile("[\0-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff\ufffe\uffff]")
+"""Characters that XML forbids, or for which fonts have no glyph."""
+
+
+def printable(text: str) -> str:
+    r"""Return text with control characters written as escapes, such as ``\x1b``."""
+    return UNPRINTABLE.sub(lambda found: ascii(found[0])[1:-1], text)
+
+
+def escape(text: str, quote: bool = True) -> str:
+    """Return text as it must be written in SVG or HTML."""
+    return html.escape(printable(text), quote)
+
+
+def literal(name: object) -> str:
+    """Return a label that matplotlib shows as it is, and not ``$x$`` as math."""
+    return re.sub(r"\s", " ", printable(str(name))).replace("$", r"\$")
