@@ -22,6 +22,8 @@ from p2pkit.cluster.processes.modules import is_own
 MAX_OBJECTS = 1_000_000
 """Maximum number of objects searched after a cell; beyond it clusters stay open."""
 
+_ATOMS = frozenset({bool, int, float, str, bytes})
+
 _HISTORY = re.compile(r"_{1,3}|_\d+|_oh|Out")
 """The variables in which IPython keeps the results of cells."""
 
@@ -41,6 +43,8 @@ class Notebook:
         self.new: WeakSet[Closable] = WeakSet()  # of the cell that is running
         self._cells: WeakKeyDictionary[Closable, str] = WeakKeyDictionary()
         self._replaced: WeakSet[Closable] = WeakSet()
+        # A cluster that a button creates between two cells belongs to neither.
+        shell.events.register("pre_run_cell", lambda _: self.new.clear())
         shell.events.register("post_run_cell", self._after_cell)
 
     def _after_cell(self, result: Any) -> None:
@@ -74,7 +78,7 @@ class Notebook:
             left.pop(id(one), None)
             if id(one) not in seen:
                 seen.add(id(one))
-                todo += filter(gc.is_tracked, _referents(one))
+                todo += (x for x in _referents(one) if type(x) not in _ATOMS)
                 if len(seen) > MAX_OBJECTS:
                     return []
         return list(left.values())
@@ -96,6 +100,8 @@ def _referents(value: Any) -> Iterable[Any]:
     kind = type(value)
     if kind is FunctionType:
         return value.__closure__, value.__defaults__, value.__kwdefaults__, vars(value)
+    if kind.__name__ == "ndarray" and kind.__module__ == "numpy":  # hidden from gc
+        return value.flat if value.dtype == object else ()
     if issubclass(kind, (ModuleType, type)):
         home = vars(value).get("__module__" if issubclass(kind, type) else "__name__")
         if not (isinstance(home, str) and (home == "__main__" or is_own(home))):

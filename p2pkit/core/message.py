@@ -104,7 +104,7 @@ class MsgpackCodec:
         # Only the sender can tell a mistake from corruption or an attack.
         try:
             self._decode(data)
-        except msgspec.ValidationError as error:
+        except (msgspec.MsgspecError, RecursionError, RemoteProtocolError) as error:
             self._report(type(message).__name__, str(error))
         return data
 

@@ -36,7 +36,8 @@ class Mine(Protocol):
     def receive(self, sender, message):
         pass
     def version(self, note=Note(None)):
-        return "old", LIMIT, FANOUT, self.RETRIES, type(note) is Note
+        from . import limits
+        return "old", max(LIMIT, limits.LIMIT), FANOUT, self.RETRIES, type(note) is Note
 def version(case):
     return Mine.version(Mine)
 """

@@ -406,6 +406,7 @@ def test_without_cell_ids_the_same_text_is_the_same_cell(fresh):
         "held = c",
         "held = {'runs': [c]}",
         "held = c[1].kill",
+        "import numpy; held = numpy.empty(1, object); held[0] = c",
         "held = watch(c)",
         "held = (lambda c: lambda: c)(c)",
         "class held: cluster = c",

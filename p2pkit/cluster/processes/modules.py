@@ -9,6 +9,7 @@ a notebook cell.
 from __future__ import annotations
 
 import ast
+import dis
 import importlib.util
 import linecache
 import os
@@ -160,10 +161,33 @@ def _imports(text: str, package: str) -> list[str]:
             if isinstance(node, ast.Import):
                 names += [one.name for one in node.names]
             elif isinstance(node, ast.ImportFrom):
-                above = package.rsplit(".", node.level - 1)[0] if node.level else None
-                base = ".".join(filter(None, [above, node.module]))
-                names += [base, *(f"{base}.{one.name}" for one in node.names)]
+                items = [one.name for one in node.names]
+                names += _named(package, node.level, items, node.module)
     return names
+
+
+def imported_by(function: FunctionType) -> list[str]:
+    """Return the user's modules that a function imports when it runs."""
+    package, names = function.__globals__.get("__package__") or "", set()
+    for code in nested(function.__code__):
+        if dis.opmap["IMPORT_NAME"] not in code.co_code[::2]:
+            continue
+        steps = [x for x in dis.get_instructions(code) if x.opname != "EXTENDED_ARG"]
+        for level, items, step in zip(steps, steps[1:], steps[2:], strict=False):
+            if step.opname == "IMPORT_NAME":
+                names |= {*_named(package, level.argval, items.argval, step.argval)}
+                if not items.argval:  # ``import a.b`` binds ``a``
+                    names.add(step.argval.partition(".")[0])
+    return sorted(filter(is_own, names))
+
+
+def _named(
+    package: str, level: int, items: Sequence[str] | None, module: str | None
+) -> list[str]:
+    """Return the absolute names in ``from module import items``."""
+    above = package.rsplit(".", level - 1)[0] if level else None
+    base = ".".join(filter(None, [above, module]))
+    return [base, *(f"{base}.{one}" for one in items or ())]
 
 
 # Assignments from a cell, such as ``mine.FANOUT = 5``, which no import repeats.

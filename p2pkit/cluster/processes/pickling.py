@@ -6,7 +6,6 @@ Builds on cloudpickle. `modules` decides what goes by value, `classes` rebuilds 
 from __future__ import annotations
 
 import builtins
-import dis
 import functools
 import importlib
 import io
@@ -208,16 +207,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         file = function.__code__.co_filename
         if file not in self._lines and not os.path.isfile(file):
             self._lines[file] = linecache.getlines(file)  # those of a cell
-        for name in sorted(filter(modules.is_own, names)):
-            if any(
-                one.opname == "IMPORT_NAME" and one.argval == name
-                for code in modules.nested(function.__code__)
-                for one in dis.get_instructions(code)
-            ):
-                self._pending += (
-                    sys.modules[name],
-                    sys.modules.get(name.split(".")[0]),
-                )
+        self._pending += (sys.modules[one] for one in modules.imported_by(function))
 
     def _reduce_module(self, module: ModuleType) -> Any:
         name = module.__name__
