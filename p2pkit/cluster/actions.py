@@ -115,13 +115,16 @@ def actions_of(kind: type[Any], description: Description) -> dict[str, Action]:
     for verb in verbs_of(kind):
         if not hasattr(Protocol, verb) and not verb.startswith("on_"):
             try:
-                found[verb] = _action(kind, verb)
+                found[verb] = _action(kind, verb, untyped=None)
             except LocalProtocolError:
                 continue  # a parameter has no input field, so the verb gets no button
     return found
 
 
-def _action(kind: type[Any], declared: Callable[..., Any] | str) -> Action:
+def _action(
+    kind: type[Any], declared: Callable[..., Any] | str, untyped: Any = str
+) -> Action:
+    """Return one action; a parameter without annotation or default is `untyped`."""
     name = declared if isinstance(declared, str) else declared.__name__
     function = getattr(kind, name, None) if isinstance(declared, str) else declared
     if not inspect.isfunction(function):
@@ -129,7 +132,9 @@ def _action(kind: type[Any], declared: Callable[..., Any] | str) -> Action:
         raise LocalProtocolError(reason)
     parameters = []
     for one in list(inspect.signature(function).parameters.values())[1:]:
-        parameter = Parameter(one.name, _annotation(function, one), one.default)
+        parameter = Parameter(
+            one.name, _annotation(function, one) or untyped, one.default
+        )
         is_named = one.kind in (one.POSITIONAL_OR_KEYWORD, one.KEYWORD_ONLY)
         if is_named and (parameter.choices or parameter.annotation in TYPES):
             parameters.append(parameter)
@@ -156,7 +161,7 @@ def _annotation(function: Callable[..., Any], parameter: inspect.Parameter) -> A
     except NameError:  # imported for type checkers only
         hint = None
     if hint is None:
-        return type(parameter.default)
+        return None if parameter.default is REQUIRED else type(parameter.default)
     others = [one for one in typing.get_args(hint) if one is not type(None)]
     is_optional = len(others) == 1 and type(None) in typing.get_args(hint)
     return others[0] if is_optional else hint

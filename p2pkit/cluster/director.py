@@ -174,7 +174,9 @@ class Director:
             if not self.is_paused and self._in_progress < scene.concurrency:
                 self._in_progress += 1
                 stage = self._stage("workload")
-                begun = self._play("workload", "workload", stage, workload(stage))
+                begun = self._play(
+                    "workload", "workload", stage, _round(workload, stage)
+                )
                 begun.add_done_callback(ended)
 
     def _wait(self, begun: Future[Outcome], what: str) -> str:
@@ -221,6 +223,11 @@ class Director:
 
         Running(self._run, stage, script, on_end).resume()
         return future
+
+
+def _round(workload: Callable[[Stage], Script], stage: Stage) -> Script:
+    """Run one operation; an error in choosing its nodes is its failure too."""
+    return (yield from workload(stage))
 
 
 def _path(stage: Stage, node: str) -> Record | None:

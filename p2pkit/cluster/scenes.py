@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from typing import Any
 
 from p2pkit.cluster.cluster import Cluster
@@ -34,6 +35,12 @@ def start_scene(
         cluster.wait_ready()
         if count >= plan.min_nodes:
             director(cluster).start()
+        elif plan.workload is not None:
+            reason = (
+                f"the scene of {kind.__name__} needs {plan.min_nodes} nodes or more, "
+                f"not {count}: it runs without a workload"
+            )
+            warnings.warn(reason, stacklevel=2)
     except BaseException:
         cluster.close()
         raise

@@ -132,7 +132,8 @@ def require_protocol(found: Any, where: str) -> type[Any]:
             "p2pkit.core.Protocol and has a codec"
         )
         raise LocalProtocolError(reason)
-    return found
+    kind: type[Any] = found
+    return kind
 
 
 def proper_name(name: str) -> str:

@@ -192,10 +192,17 @@ class Packets:
 
     def __repr__(self) -> str:
         from p2pkit.observe.capture.links import names_of_unread
+        from p2pkit.protocols.registry import named
 
         said = [f"{len(self):,} in {self.path.name}, from {self.source}"]
         if unread := names_of_unread(self.records.link):
             said.append(f"links that are not looked through: {', '.join(unread)}")
+        spoken = self.protocol or (self.note and self.note.protocol)
+        if spoken and isinstance(spoken, str) and named(spoken) is None:
+            said.append(
+                f"the protocol {spoken} is unknown here: set .protocol to its class to "
+                "decode the messages"
+            )
         if self.damage:
             said.append(self.damage)
         return f"<Packets: {'; '.join(said)}>"

@@ -72,7 +72,7 @@ def _probe_or_crash(stage: Stage) -> Script:
         took_s = stage.now() - began_s
     finally:
         del stage.memory["down"]
-    if not victim.is_alive:
+    if not stage[victim.index].is_alive:
         yield victim.restart()
     return f"{victim} was killed; all members declared it dead within {took_s:.1f} s."
 
