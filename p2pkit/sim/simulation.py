@@ -45,6 +45,7 @@ from p2pkit.core.driver import (
     framing_of,
     patient_collector,
 )
+from p2pkit.core.hashing import stable_hash
 from p2pkit.faults import Constant, Link, Packet, Plan, flip_one_bit
 from p2pkit.sim.storms import StormGuard
 
@@ -385,7 +386,8 @@ class Scheduler:
             elif not node.is_listening:
                 node.hold(sender, data)
             else:
-                self.digest = crc32(data, self.digest ^ (hash(now_s) & 0xFFFFFFFF))
+                stamp = stable_hash(now_s) & 0xFFFFFFFF
+                self.digest = crc32(data, self.digest ^ stamp)
                 try:
                     message = node.decode(data)
                     tally = node.received[type(message)]
@@ -629,7 +631,7 @@ class StreamEnd:
         if not self.is_open:
             return
         scheduler = node.sim.scheduler
-        stamp = hash(scheduler.now_s) & 0xFFFFFFFF
+        stamp = stable_hash(scheduler.now_s) & 0xFFFFFFFF
         scheduler.digest = crc32(data, scheduler.digest ^ stamp)
         for payload in (data,) if size <= self.uncut_bytes else self._cut(data):
             try:
