@@ -38,6 +38,7 @@ nav:
   - Home: index.md
   - Your first protocol: first_protocol.md
   - Test your protocol: testing.md
+  - Describe and package it: own_package.md
   - Learning:
       - Lectures: lectures.md
       - Labs for students: students.md

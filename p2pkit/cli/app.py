@@ -345,7 +345,9 @@ def capture(
 @app.command("test")
 @guarded
 def try_seeds(
-    file: Annotated[Path, typer.Argument(help="A file that defines trials.")],
+    file: Annotated[
+        Path, typer.Argument(help="A file that defines trials, or a protocol's name.")
+    ],
     seeds: Annotated[int, typer.Option(min=1, help="How many to try.")] = 100,
     only: Annotated[
         str | None, typer.Option(metavar="NAME", help="One of its trials.")

@@ -9,10 +9,10 @@ from traceback import format_exception
 from typing import Any
 
 from p2pkit.cli.guard import FAILED, fail, say
-from p2pkit.cli.node import proper_name
 from p2pkit.core import P2PError, parse_address
 from p2pkit.harness import Trial, evidence
 from p2pkit.harness.conformance import conform
+from p2pkit.protocols.registry import PROTOCOLS, describe, load, proper_name
 
 
 def run_trials(file: Path, seeds: int, only: str | None) -> None:
@@ -81,7 +81,19 @@ def _names_in(file: Path) -> dict[str, Any]:
         raise SystemExit(FAILED) from None
 
 
+def _declared_trial(name: str) -> Trial:
+    """Return the trial in a registered protocol's description, or that of the zoo."""
+    from p2pkit.harness.zoo import WHOLE
+
+    trial = load(describe(PROTOCOLS[name]).trial, "the trial") or WHOLE.get(name)
+    if not isinstance(trial, Trial):
+        fail(f"{name} declares no trial: name a file that defines one")
+    return trial
+
+
 def _trials_of(file: Path, only: str | None) -> dict[str, Trial]:
+    if not file.is_file() and str(file) in PROTOCOLS:
+        return {"trial": _declared_trial(str(file))}
     if not file.is_file():
         fail(f"there is no file {file}: name one that defines a p2pkit.harness.Trial")
     sys.path[:0] = [str(file.parent), str(Path.cwd())]  # as Python and pytest do

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import lazy_loader
 
-from p2pkit.protocols.registry import PROTOCOLS, describe, named
+from p2pkit.protocols.registry import BUILT_IN, PROTOCOLS, describe, named
 
 if TYPE_CHECKING:
     from p2pkit.protocols.anti_entropy import AntiEntropy, AntiEntropyConfig
@@ -138,5 +138,9 @@ _EXPORTS = {
     "updates": ["Updates", "UpdatesConfig"],
     "vivaldi": ["Vivaldi", "VivaldiConfig"],
 }
+
+for _target in BUILT_IN.values():  # a registered class needs no line above
+    _folder, _class = _target.split(":")
+    _EXPORTS.setdefault(_folder, [_class])
 
 __getattr__, __dir__, _ = lazy_loader.attach(__name__, submod_attrs=_EXPORTS)

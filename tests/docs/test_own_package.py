@@ -1,0 +1,77 @@
+"""docs/own_package.md works as written: its files, its commands and its output."""
+
+import json
+import os
+import re
+import shlex
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from tests.house import tree
+
+PAGE = (tree.ROOT / "docs" / "own_package.md").read_text("utf-8")
+FILES = dict(re.findall(r'```\w+ title="(.+?)"\n(.*?)```', PAGE, re.S))
+COMMANDS = {
+    line.split()[1]: [sys.executable, "-m", *shlex.split(line)]
+    for line in re.findall(r"^p2pkit .*", PAGE, re.M)
+}
+
+pytestmark = pytest.mark.timeout(300)
+
+
+def run(command: list[str]) -> str:
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+@pytest.fixture
+def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Lay the package out as pip does, which would need a network for its backend."""
+    project = tomllib.loads(FILES["pyproject.toml"])["project"]
+    site = tmp_path / "site"
+    info = site / f"{project['name']}-{project['version']}.dist-info"
+    info.mkdir(parents=True)
+    (info / "METADATA").write_text(f"Name: {project['name']}\n")
+    ((group, points),) = project["entry-points"].items()
+    lines = [f"[{group}]", *(f"{name} = {value}" for name, value in points.items())]
+    (info / "entry_points.txt").write_text("\n".join(lines))
+    (site / "highscore.py").write_text(FILES["highscore.py"])
+    monkeypatch.setenv("PYTHONPATH", str(site), prepend=os.pathsep)
+    monkeypatch.chdir(tmp_path)
+
+
+def test_a_file_that_is_not_installed_gets_a_demo(tmp_path, monkeypatch):
+    (tmp_path / "highscore.py").write_text(FILES["highscore.py"])
+    monkeypatch.chdir(tmp_path)
+
+    done = json.loads(run([*COMMANDS["demo"], "--no-browser"]).splitlines()[-1])
+
+    assert done.pop("operations") >= 1
+    assert done == {"event": "done", "failed": 0, "crashed": 0}
+
+
+@pytest.mark.usefixtures("installed")
+def test_an_installed_package_gets_node_and_call():
+    listen = COMMANDS["node"][-1]
+    command = [*COMMANDS["node"][:-1], "127.0.0.1:0"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as node:
+        try:
+            ready = json.loads(node.stdout.readline())
+            called = run([x.replace(listen, ready["listen"]) for x in COMMANDS["call"]])
+        finally:
+            node.terminate()
+
+    assert (ready["event"], ready["protocol"]) == ("ready", "highscore")
+    assert (called, node.returncode) == ("null\n", 0)
+
+
+@pytest.mark.usefixtures("installed")
+def test_an_installed_package_gets_capture_listing_action_and_table():
+    run(COMMANDS["capture"])
+
+    assert run([sys.executable, "-c", FILES["try_it.py"]]) == FILES["output"]
