@@ -29,15 +29,8 @@ from scapy.fields import (
 )
 from scapy.packet import Packet, Padding, Raw
 
-from p2pkit.observe.capture.layers.keyed import (
-    GoMap,
-    Host,
-    Incomplete,
-    KeyedField,
-    Text,
-    Value,
-    keyed,
-)
+from p2pkit.observe.capture.layers.go_maps import GoMap, Host, Incomplete, Text, Value
+from p2pkit.observe.capture.layers.keyed import KeyedField, keyed
 from p2pkit.observe.capture.layers.kit import StreamLayer
 from p2pkit.protocols.swim.wire import expand
 
