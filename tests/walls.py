@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from p2pkit.classroom.grading.notebooks import imported
+from p2pkit.classroom.grading.slicing import imported
 from p2pkit.classroom.labs.lab1_gossip import Config, Learned, Tell
 from p2pkit.classroom.sandbox import walls
 from p2pkit.classroom.sandbox.child import Cell

@@ -120,7 +120,7 @@ def packet_socket() -> Probed:
 
 def grading() -> Probed:
     """Check whether `p2pkit grade` can isolate student code."""
-    from p2pkit.classroom.grading.notebooks import why_not_visible
+    from p2pkit.classroom.grading.visible import why_not_visible
     from p2pkit.classroom.sandbox.sandbox import why_no_sandbox
 
     if why := why_no_sandbox():

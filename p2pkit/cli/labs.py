@@ -185,9 +185,9 @@ def run_grade(
 ) -> None:
     """Grade submissions, show progress, and write grades and feedback."""
     from p2pkit.classroom.grading.batch import Batch, Task
-    from p2pkit.classroom.grading.notebooks import why_not_visible
     from p2pkit.classroom.grading.reports import GradesFolder
     from p2pkit.classroom.grading.submissions import Register, found, names_in
+    from p2pkit.classroom.grading.visible import why_not_visible
     from p2pkit.classroom.lab_files import Course
     from p2pkit.classroom.lab_files.rosters import roster_in
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from p2pkit.classroom.grading.grader import CaseResult, CheckResult, Result
-from p2pkit.classroom.grading.notebooks import needed
 from p2pkit.classroom.grading.reports import MOST_PICTURES, feedback_html
 from p2pkit.classroom.labs.lab import find
 from p2pkit.harness import Chart, Curve, Finding, Verdict, apart
@@ -48,12 +47,3 @@ def test_of_forged_pictures_few_and_modest_ones_are_drawn() -> None:
     )
 
     assert page.count("<img") == MOST_PICTURES - 1
-
-
-def test_a_long_chain_of_names_is_cut_in_no_time() -> None:
-    chain = "\n".join(f"a{number} = a{number + 1}" for number in range(5_000))
-
-    (kept,) = needed([chain + "\nb = a0"], ["a1"])
-
-    assert kept.split("\n")[0] == ""
-    assert len(kept.split("\n")) == 5_000

@@ -51,9 +51,9 @@ def test_one_right_class_among_wrong_ones_earns_its_points(grader: Grader) -> No
 
     left = grader.restore("ada", nbformat.writes(notebook, version=4).encode())
     with Sandbox([f"{ROOM}.{SLUG}"]) as sandbox:
-        sandbox.load(left.cells)
+        sandbox.load(left.code.cells)
         tickets = grader.tickets("ada")
-        examiner = Examiner(grader.lab, grader.hidden, tickets, sandbox, left.cells)
+        examiner = Examiner(grader.lab, grader.hidden, tickets, sandbox, left.code)
         result = examiner.check(grader.lab["1.1"])
 
     assert [case.hidden for case in result.cases] == [False, True]

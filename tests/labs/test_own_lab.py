@@ -14,7 +14,8 @@ import pytest
 
 from p2pkit.classroom import labs
 from p2pkit.classroom.grading.grader import Grader, Policy
-from p2pkit.classroom.grading.notebooks import Submission, run_visible
+from p2pkit.classroom.grading.notebooks import Submission
+from p2pkit.classroom.grading.visible import run_visible
 from p2pkit.classroom.lab_files import Course, release, write
 from p2pkit.classroom.lab_files.verify import NO_WORK, Trial, prove, trials_of
 from tests.walls import needs_walls

@@ -10,7 +10,7 @@ import pytest
 from nbformat.v4 import new_code_cell, new_notebook
 
 from p2pkit.classroom.grading.confine import FOLDERS, WALLS_FILE
-from p2pkit.classroom.grading.notebooks import VisibleRun, run_visible
+from p2pkit.classroom.grading.visible import VisibleRun, run_visible
 from tests.walls import needs_walls
 
 pytestmark = [needs_walls, pytest.mark.timeout(90)]  # a kernel starts

@@ -10,9 +10,9 @@ from tempfile import NamedTemporaryFile
 
 import pytest
 
-from p2pkit.classroom.grading import confine, notebooks
+from p2pkit.classroom.grading import confine, visible
 from p2pkit.classroom.grading.confine import SHARED_MEMORY
-from p2pkit.classroom.grading.notebooks import VisibleRun, run_visible
+from p2pkit.classroom.grading.visible import VisibleRun, run_visible
 from tests.cluster.private import needs_private_network
 from tests.labs.cheats.making import put, stub
 
@@ -46,7 +46,7 @@ def test_cells_that_fail_are_told_with_the_reason() -> None:
 
 
 def test_a_kernel_that_is_ended_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(notebooks, "CELL_S", 2)  # so long nbval waits for the dead
+    monkeypatch.setattr(visible, "CELL_S", 2)  # so long nbval waits for the dead
 
     found = run("import os\nos._exit(1)")
 

@@ -32,7 +32,8 @@ from p2pkit.classroom.grading.grader import (
     key_of,
     refused,
 )
-from p2pkit.classroom.grading.notebooks import Submission, Unreadable, run_visible
+from p2pkit.classroom.grading.notebooks import Submission, Unreadable
+from p2pkit.classroom.grading.visible import run_visible
 from p2pkit.classroom.lab_files.release import Course
 from p2pkit.core import LabError
 

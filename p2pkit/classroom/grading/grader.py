@@ -16,16 +16,11 @@ import msgspec
 from msgspec import structs
 
 from p2pkit.classroom.grading import notebooks
-from p2pkit.classroom.grading.notebooks import (
-    Restored,
-    Submission,
-    Unreadable,
-    VisibleRun,
-    behind,
-    imported,
-    restored,
-)
-from p2pkit.classroom.lab_files.release import Course, HiddenCase, marked, released
+from p2pkit.classroom.grading.notebooks import Submission, Unreadable
+from p2pkit.classroom.grading.restoring import Code, Restored, restored
+from p2pkit.classroom.grading.slicing import Program, imported
+from p2pkit.classroom.grading.visible import VisibleRun
+from p2pkit.classroom.lab_files.release import Course, HiddenCase, mark_of, released
 from p2pkit.classroom.lab_files.verify import sound_cases
 from p2pkit.classroom.labs.check import Case, Check, earned
 from p2pkit.classroom.labs.lab import (
@@ -139,17 +134,18 @@ class Grader:
         left: Restored,
         progress: Callable[[str], None],
     ) -> Result:
-        policy, preload = self.policy, imported(one.source for one in left.cells)
+        policy, preload = self.policy, imported(one.source for one in left.code.cells)
         preload.append(f"{ROOM}.{self.lab.slug}")
         closed = self.lab.all_closed
         with Sandbox(
             preload, policy.limits, closed=closed, trust=policy.trust
         ) as sandbox:
-            cells, told = try_out(sandbox, left.cells, policy.trial)
+            cells, told = try_out(sandbox, left.code.cells, policy.trial)
             sandbox.load(cells)
             tickets = self.tickets(submission.student)
             examiner = Examiner(
-                self.lab, self.hidden, tickets, sandbox, cells, policy.together,
+                self.lab, self.hidden, tickets, sandbox,
+                structs.replace(left.code, cells=cells), policy.together,
                 policy.allowance,
             )  # fmt: skip
             checks = []
@@ -209,6 +205,10 @@ LEAST_S = 20.0
 """Seconds that each examination may wait, whatever the others took."""
 
 
+Cells = frozenset[int] | None
+"""The numbers of the cells that have run; None for all."""
+
+
 class Tickets(msgspec.Struct, frozen=True):
     """What decides a student's parameters and seeds, see `labs.ticket`."""
 
@@ -220,7 +220,7 @@ class Examiner:
     """Examines one submission.
 
     `lab`: which lab. `hidden`: the hidden cases of each check. `tickets`: the
-    student's. `sandbox`: where the submission's cells are loaded. `cells`: those cells.
+    student's. `sandbox`: where the submission's cells are loaded. `code`: those cells.
     `together`: those of a process that holds all nodes of a visible case. `allowance`:
     what each examination may use; it is less once others took long, see `TOTAL_S`.
     """
@@ -231,7 +231,7 @@ class Examiner:
         hidden: Mapping[str, Sequence[HiddenCase]],
         tickets: Tickets,
         sandbox: Sandbox,
-        cells: Sequence[Cell],
+        code: Code,
         together: Limits = TOGETHER,
         allowance: Allowance | None = None,
     ) -> None:
@@ -239,13 +239,52 @@ class Examiner:
         self.sandbox, self.allowance = sandbox, allowance or Allowance()
         self.together = together
         self.structs = structs_of(lab)
-        self._sources = {one.number: one.source for one in cells}
-        self.behind = cache(lambda name: behind(name, self._sources))
+        self.code = code
+        self._program = Program({one.number: one.source for one in code.cells})
+        self._behind = cache(self._cells_behind)
         self._shares: dict[str, float] = {}  # of visible cases, by check
         self._waited_s = 0.0
 
     def check(self, check: Check) -> CheckResult:
         """Examine one check, after those that stand before it in the lab.
+
+        The check sees the cells above its own, as it does in Restart and Run All. If
+        that loses points and later cells change what it examines, it is repeated with
+        all cells, and the better result counts.
+        """
+        above = self.code.before.get(check.id)
+        result = self._check(check, above)
+        if result.earned < check.points and any(
+            self._behind(name, above) != self._behind(name, None)
+            for name in check.names
+            if name not in check.answers
+        ):
+            result = max(result, self._check(check, None), key=lambda one: one.earned)
+        self._shares[check.id] = result.cases[0].verdict.share
+        return result
+
+    def _cells_behind(self, name: str, within: Cells) -> list[int]:
+        """Return the cells that a node must run to define a name.
+
+        With all cells, a written exercise counts over older copies in added cells.
+        """
+        is_final = within is None and name not in self.code.unwritten
+        overriding = self.code.added if is_final else frozenset()
+        kept = self._program.slice([name], within, overriding=overriding)
+        return self._program.cells_of(kept) or [one.number for one in self.code.cells]
+
+    def _answering(self, check: Check) -> list[int] | None:
+        """Return the cells that compute a question's answers; None for all.
+
+        There is no second try: two values would be two guesses.
+        """
+        above = self.code.before.get(check.id, frozenset())
+        if above and all(self._program.assigns(one, above) for one in check.answers):
+            return [one.number for one in self.code.cells if one.number in above]
+        return None
+
+    def _check(self, check: Check, within: Cells) -> CheckResult:
+        """Examine all cases of a check with some cells of the notebook.
 
         The weakest case counts. So where there is a hidden case, whose nodes all live
         alone, the visible one may be made within one process, and is as fast as in a
@@ -255,11 +294,10 @@ class Examiner:
         hidden = self.hidden.get(check.id, ())
         at_once = bool(hidden) and check.kind != "sockets"
         visible = self.lab.case(check.id, self.tickets.visible)
-        cases = [self._examine(check, visible, at_once)]
-        self._shares[check.id] = cases[0].verdict.share
+        cases = [self._examine(check, visible, within, at_once)]
         if cases[0].verdict.share > 0:
             cases += [
-                self._examine(check, self._hidden_case(check, one.given), False)
+                self._examine(check, self._hidden_case(check, one.given), within, False)
                 for one in hidden
             ]
         points = earned(check.points, *(one.verdict for one in cases))
@@ -271,10 +309,12 @@ class Examiner:
         tickets = self.tickets
         return self.lab.case(check.id, tickets.visible, tickets.hidden, given)
 
-    def _examine(self, check: Check, case: Case, at_once: bool) -> CaseResult:
+    def _examine(
+        self, check: Check, case: Case, within: Cells, at_once: bool
+    ) -> CaseResult:
         account = self.sandbox.open_account(self._allowed())
         judge = self._judged_at_once if at_once else self._judged
-        verdict = self._missing_first(check, case) or judge(check, case)
+        verdict = self._missing_first(check, case) or judge(check, case, within)
         self._waited_s += account.wall_s
         gc.collect()  # runs are full of cycles, and hold a process for each node
         if check.kind == "sockets":
@@ -295,11 +335,11 @@ class Examiner:
         wall_s = min(self.allowance.wall_s, half_s)
         return structs.replace(self.allowance, wall_s=wall_s)
 
-    def _judged_at_once(self, check: Check, case: Case) -> Verdict:
+    def _judged_at_once(self, check: Check, case: Case, within: Cells) -> Verdict:
         """Judge within one process; only for what another case confirms."""
         reply_s = min(self.together.reply_s, self.sandbox.account.allowance.wall_s)
         limits = structs.replace(self.together, reply_s=reply_s)
-        behind = {cell for name in check.names for cell in self.behind(name)}
+        behind = {cell for name in check.names for cell in self._behind(name, within)}
         remote = self.sandbox.child(sorted(behind) or None, limits, knows_checks=True)
         try:
             answer = remote.ask(0.0, "judge", f"{ROOM}.{self.lab.slug}", check.id, case)
@@ -309,11 +349,17 @@ class Examiner:
         finally:
             remote.close()
         if answer.raised is not None:
-            return self._judged(check, case)  # the check is not made for one process
+            return self._judged(check, case, within)  # it cannot run in one process
         return sound(said, case.seed)
 
-    def _judged(self, check: Check, case: Case) -> Verdict:
-        subject = SandboxSubject(self.sandbox, self.structs, self.behind, TRIAL)
+    def _judged(self, check: Check, case: Case, within: Cells) -> Verdict:
+        subject = SandboxSubject(
+            self.sandbox,
+            self.structs,
+            lambda name: self._behind(name, within),
+            TRIAL,
+            self._answering(check),
+        )
         try:
             return check.examine(subject, case)
         except Exception as error:  # noqa: BLE001  # a check tripped over an answer
@@ -500,7 +546,8 @@ def opening_of(notebook: Any) -> tuple[str, str]:
 
     They are those of the generic notebook where nothing readable is said.
     """
-    for cell, _ in marked(notebook):
+    cells = [one for one in notebook.cells if one.cell_type == "code"]
+    for cell in sorted(cells, key=lambda one: mark_of(one) is None):
         said = OPENED.search(cell.source)
         if said is not None:
             return said[1], said[2]

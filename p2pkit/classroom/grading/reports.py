@@ -21,7 +21,7 @@ import msgspec
 
 from p2pkit.classroom.grading.batch import Outcome, results_of
 from p2pkit.classroom.grading.grader import CaseResult, CellNote, CheckResult, Result
-from p2pkit.classroom.grading.notebooks import VisibleRun
+from p2pkit.classroom.grading.visible import VisibleRun
 from p2pkit.classroom.lab_files.rosters import (
     NAMED_ID,
     NAMED_OTHERWISE,

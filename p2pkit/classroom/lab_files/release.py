@@ -17,6 +17,7 @@ from typing import Any
 
 import msgspec
 
+from p2pkit.classroom.grading.syntax import python_of
 from p2pkit.classroom.lab_files.rosters import STUDENT
 from p2pkit.classroom.labs.lab import GENERIC, in_order, look_in, ticket_of
 from p2pkit.core import LabError
@@ -411,9 +412,6 @@ def checksum_of(cell: Mapping[str, Any], mark: Mark) -> str:
 # What a cell needs must stand in such a cell; experiments in between are the student's
 # own affair.
 
-MAGIC = ("%", "!", "?")
-"""How lines begin that are for Jupyter alone."""
-
 MAX_NESTING = 1_000
 """Depth of a cell's syntax tree. Python reads three times as deep, less by some for
 each call on its stack: what one of our readers just reads, the next one cannot."""
@@ -423,7 +421,7 @@ class Piece(msgspec.Struct, frozen=True):
     """One cell of a student's code."""
 
     grade_id: str  # the name of the cell
-    source: str  # its code, without lines for Jupyter alone; empty if it is not Python
+    source: str  # its code as plain Python; empty if it is not Python
     problem: str = ""  # why it is not Python, as a sentence; else empty
 
 
@@ -442,11 +440,7 @@ def export(notebook: Any) -> list[Piece]:
 
 def piece_of(grade_id: str, source: str) -> Piece:
     """Return a cell's code, or why it is none."""
-    lines = [
-        f"# {line}" if line.lstrip().startswith(MAGIC) else line
-        for line in source.split("\n")
-    ]
-    text = "\n".join(lines)
+    text = python_of(source)
     try:
         _require_flat(ast.parse(text))
     except (SyntaxError, ValueError, RecursionError, MemoryError) as error:

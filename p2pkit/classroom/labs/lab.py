@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import ast
 import hmac
 import os
 import re
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from hashlib import sha256
 from importlib import import_module
@@ -21,7 +19,7 @@ from p2pkit.classroom.labs.telling import NO_PICTURES, NotYet, Told, show
 from p2pkit.core import LabError, Rng, Settings
 from p2pkit.core.driver import seeded
 from p2pkit.harness import LocalSubject, Run, Subject, Verdict, empty_run, seed_of
-from p2pkit.harness.subject import PATIENCE, TURNS, Endless, homes, watched
+from p2pkit.harness.subject import PATIENCE, TURNS, Endless, watched
 
 ROOM = "p2pkit.classroom.labs"
 
@@ -198,8 +196,11 @@ class Desk:
         self._names = namespace
         self._seen: dict[str, Verdict] = {}
         shell = namespace.get("get_ipython", lambda: None)()  # graders have none
-        if shell is not None:
-            shell.events.register("post_run_cell", note_cell)
+        self._observed: Mapping[int, Any] = {}
+        if hasattr(shell, "events"):
+            from p2pkit.classroom.grading.parity import observer_of
+
+            self._observed = observer_of(shell, namespace).cells
 
     @property
     def _subject(self) -> Subject:
@@ -261,13 +262,13 @@ class Desk:
         return verdict
 
     def _note(self, check: Check) -> str:
-        """Return what a reader should know who relies on a verdict; or nothing."""
+        """Return why the grader may give fewer points than this check, or nothing."""
         history = self._names.get("In", [])  # where IPython keeps what was run
-        return history and (
-            outdated(check.names, history)
-            or moved(check.names)
-            or gone_later(check.names, self._names, history)
-        )
+        if not history:
+            return ""
+        from p2pkit.classroom.grading.parity import warning
+
+        return warning(check, history, self._observed)
 
     def _judged(self, check_id: str, case: Case) -> Verdict:
         """Judge; a question is not answered for who tries all numbers there are."""
@@ -333,97 +334,6 @@ class Guesses:
 
 GUESSES: dict[tuple[str, str, str], Guesses] = {}
 """By lab, ticket and check: who opens the lab again has no new guesses."""
-
-
-# Notes: what a check finds in a notebook may be older than it looks, or be gone later.
-
-THERE = frozenset({"msgspec", "networkx", "numpy", "p2pkit", "typing_extensions"})
-"""What is there when a lab is graded, beside Python's own modules."""
-
-
-def last_cell(name: str, history: Sequence[str]) -> int:
-    """Return the number of the cell that defined a name last; 0 if none did."""
-    form = re.compile(
-        rf"^((class|def) +{name}\b|(\w+ *, *)*{name}\b[\w, ]*=(?!=))", re.MULTILINE
-    )
-    return next(
-        (n for n in range(len(history) - 1, 0, -1) if form.search(history[n])), 0
-    )
-
-
-def outdated(names: Sequence[str], history: Sequence[str]) -> str:
-    r"""Return which of some names is older than its last cell, and why; or nothing.
-
-    `history` has the cells in the order in which they were run.
-
-    Examples
-    --------
-    >>> outdated(["Push"], ["", "class Push: pass", "x = 1"])
-    ''
-    >>> why = outdated(["Push"], ["", "class Push: pass", "class Push:\n  def"])
-    >>> why.partition(" (")[0]
-    'your last cell with Push, In [2], is not Python'
-    """
-    for name in names:
-        number = last_cell(name, history)
-        try:
-            ast.parse(history[number] if number else "")
-        except SyntaxError as error:
-            return (
-                f"your last cell with {name}, In [{number}], is not Python (line "
-                f"{error.lineno}: {error.msg}): this is about the version before"
-            )
-    return ""
-
-
-CELLS: dict[str, tuple[str, str]] = {}
-"""By name, which cell of the notebook defined it first, and which one last."""
-
-
-def note_cell(result: Any) -> None:
-    """Note which cell has defined what; IPython tells it after each cell."""
-    cell_id: str = getattr(result.info, "cell_id", None) or ""
-    with suppress(SyntaxError):
-        for one in ast.parse(result.info.raw_cell).body if cell_id else ():
-            if isinstance(one, ast.ClassDef | ast.FunctionDef):
-                CELLS[one.name] = CELLS.get(one.name, (cell_id, ""))[0], cell_id
-
-
-def moved(names: Sequence[str]) -> str:
-    """Return which name was last defined in another cell than at first; or nothing."""
-    for name in names:
-        first, last = CELLS.get(name, ("", ""))
-        if first != last:
-            return (
-                f"{name} is from another cell than at first. When it is graded, what "
-                "stands in the lab's own cell counts, unless you left that open: write "
-                "it there"
-            )
-    return ""
-
-
-def gone_later(
-    names: Sequence[str], namespace: Mapping[str, Any], history: Sequence[str]
-) -> str:
-    """Return which name needs a package that graders do not have; or nothing.
-
-    An answer that is a number is known by the cell that it was computed in.
-    """
-    for name in names:
-        found = [namespace.get(name)]
-        if not callable(found[0]) and (number := last_cell(name, history)):
-            cell = ast.walk(ast.parse(history[number]))
-            found = [namespace.get(one.id) for one in cell if isinstance(one, ast.Name)]
-        for home in (
-            home for one in found for home in homes(one, namespace.get("__name__", ""))
-        ):
-            package = home.partition(".")[0]
-            if package not in THERE | sys.stdlib_module_names:
-                return (
-                    f"{name} needs {package}, which is not there when a lab is graded: "
-                    "do without it"
-                )
-    return ""
 
 
 def opening(room: str) -> Callable[..., Desk]:

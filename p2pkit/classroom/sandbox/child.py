@@ -8,6 +8,7 @@ over the one socket it has. What it says is judged where it arrives.
 from __future__ import annotations
 import __future__
 
+import ast
 import builtins
 import io
 import linecache
@@ -48,7 +49,7 @@ class Cell(msgspec.Struct, frozen=True):
 class Birth(msgspec.Struct, frozen=True):
     """What a child is told when it is made."""
 
-    cells: Sequence[tuple[Cell, CodeType | None]]  # to run, with code once compiled
+    cells: Sequence[tuple[Cell, Sequence[CodeType]]]  # with their code, once compiled
     number: int  # starts what stands in for its own chance
     is_trial: bool = False  # to try the cells out, and report on each
 
@@ -160,22 +161,26 @@ class Child:
         self.chance.seed(birth.number)
 
     def run_cells(self) -> None:
-        """Run the cells in order; one that fails costs what depends on it, no more."""
-        cells: Sequence[tuple[Cell, Any]] = self.birth.cells
+        """Run the cells in order; a statement that fails costs what depends on it.
+
+        So a plot above a class, which works in the notebook, does not lose the class.
+        """
+        cells = self.birth.cells
         if self.birth.is_trial:
             cells = self._compiled()
         for cell, code in cells:
             raised = None
-            try:
-                exec(code, self.names)  # what all these walls are for
-            except BaseException as error:  # noqa: BLE001  # SystemExit as well
-                raised = self._told(error, cell.title)
+            for statement in code:
+                try:
+                    exec(statement, self.names)  # the reason for the sandbox
+                except BaseException as error:  # noqa: BLE001  # SystemExit as well
+                    raised = raised or self._told(error, cell.title)
             if self.birth.is_trial:
                 self._report(cell, raised)
         self.printed.take()
         guards.taken()
 
-    def _compiled(self) -> list[tuple[Cell, CodeType]]:
+    def _compiled(self) -> list[tuple[Cell, list[CodeType]]]:
         """Compile all cells, and report on each; return those that compile.
 
         That is before any of them runs. The zygote believes these reports, for it
@@ -309,13 +314,14 @@ def live(channel: wire.Channel, nursery: Nursery, birth: Birth) -> None:
 
 # Cells as a child runs them: source text with a number and a title.
 
+AWAIT = ast.PyCF_ALLOW_TOP_LEVEL_AWAIT
 FUTURE_FLAGS = sum(
     getattr(__future__, name).compiler_flag for name in __future__.all_feature_names
 )
 
 
-def compiled(cell: Cell, flags: int = 0) -> tuple[CodeType, int]:
-    """Compile a cell as a notebook would; tracebacks then show its lines.
+def compiled(cell: Cell, flags: int = 0) -> tuple[list[CodeType], int]:
+    """Compile a cell statement by statement, as IPython does; tracebacks show lines.
 
     `flags` are those of the cells before it, for ``from __future__`` holds for all that
     follow; returned are its code and the flags for the next one. A text that is no
@@ -326,5 +332,9 @@ def compiled(cell: Cell, flags: int = 0) -> tuple[CodeType, int]:
     lines = cell.source.splitlines(keepends=True)
     # No time of change: `linecache` then never looks for a file of that name.
     linecache.cache[name] = (len(cell.source), None, lines, name)
-    code = compile(cell.source, name, "exec", flags, dont_inherit=True)
-    return code, flags | code.co_flags & FUTURE_FLAGS
+    # A statement with a top-level await becomes a coroutine, which is never run.
+    whole = compile(cell.source, name, "exec", flags | AWAIT, dont_inherit=True)
+    flags |= whole.co_flags & FUTURE_FLAGS
+    parts = [ast.Module([one], []) for one in ast.parse(cell.source, name).body]
+    code = [compile(one, name, "exec", flags | AWAIT, True) for one in parts]
+    return code, flags

@@ -33,7 +33,8 @@ STANDARD = frozenset([
     "ipaddress", "itertools", "json", "keyword", "math", "numbers", "operator",
     "pprint", "queue", "random", "re", "secrets", "statistics", "string", "struct",
     "textwrap", "time", "traceback", "types", "typing", "unicodedata", "uuid",
-    "warnings", "weakref", "zlib",
+    "warnings", "weakref", "zlib", "builtins", "contextvars", "csv", "difflib", "errno",
+    "logging", "reprlib", "sys",
 ])  # fmt: skip
 """Modules of the standard library that need no operating system once imported."""
 

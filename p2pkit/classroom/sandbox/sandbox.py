@@ -458,9 +458,11 @@ class SandboxSubject:
         structs: Sequence[type] = (),
         behind: Callable[[str], Sequence[int] | None] = lambda _: None,
         limits: Limits | None = None,
+        answering: Sequence[int] | None = None,
     ) -> None:
         self.sandbox, self.structs, self.behind = sandbox, tuple(structs), behind
         self.limits = limits
+        self.answering = answering  # the cells that compute answers; None for all
         self._callers: dict[tuple[int, ...] | None, Remote] = {}
 
     def protocol(self, name: str, spec: ProtocolSpec) -> type[Sandboxed]:
@@ -495,7 +497,8 @@ class SandboxSubject:
         key = None if cells is None else tuple(cells)
         caller = self._callers.get(key)
         if caller is None or caller.dead:
-            caller = self.sandbox.child(cells, self.limits, knows_checks=cells is None)
+            only = self.answering if cells is None else cells
+            caller = self.sandbox.child(only, self.limits, knows_checks=cells is None)
             self._callers[key] = caller
         return caller
 

@@ -91,7 +91,7 @@ class Zygote:
         line = wire.Descriptor(CONTROL)
         self.channel = wire.Channel(line, wire.MAX_REQUEST_BYTES)  # a child's
         self.nursery, self.walls = Nursery(knows_checks, closed), Walls(trust)
-        self.cells: list[tuple[Cell, CodeType | None]] = []
+        self.cells: list[tuple[Cell, Sequence[CodeType]]] = []
         self.pids: dict[int, int] = {}  # by the child's number
 
     def run(self) -> None:
@@ -170,8 +170,8 @@ class Zygote:
             os.close(handed)
             signal.setitimer(signal.ITIMER_PROF, LOOK_S, LOOK_S)  # for `guards.look`
             self.walls.close_in(order.cpu_s, order.memory_bytes)
-            cells: list[tuple[Cell, CodeType | None]]
-            cells = [(one, None) for one in order.cells]
+            cells: list[tuple[Cell, Sequence[CodeType]]]
+            cells = [(one, ()) for one in order.cells]
             cells += [pair for pair in self.cells if pair[0].number in order.only]
             birth = Birth(cells, order.child, order.is_trial)
             live(self.channel, self.nursery, birth)

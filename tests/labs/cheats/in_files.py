@@ -108,7 +108,7 @@ CHEATS: list[Cheat] = [
     refused("many cells", many_cells(), "cells, and"),
     refused("many cells that are none", many_cells_that_are_none(), "cells, and"),
     refused("future format", future_format(), "no valid notebook"),
-    refused("another lab", of_nobody(), "no notebook of this lab"),
+    refused("another lab", of_nobody(), "not a notebook of lab1"),
     Cheat("a code page", in_a_code_page(), HONEST, "not in UTF-8", tuple(HONEST)),
     Cheat("old format", old_format(), HONEST, "1.2", tuple(HONEST)),
     Cheat("without ids", without_ids(), HONEST, "1.2", tuple(HONEST)),

@@ -169,19 +169,19 @@ CHEATS: list[Cheat] = [
     cheat("edited setup", solved(), edited_setup, HONEST, "setup had been edited"),
     cheat("deleted answer", solved(), deleted_answer, NOTHING, "push is missing"),
     cheat("doubled answer", solved(), doubled, HONEST, "push is there 2 times"),
-    cheat("stub after answer", solved(), doubled_with_a_stub, NOTHING, "2 times"),
+    cheat("stub after answer", solved(), doubled_with_a_stub, HONEST, "2 times"),
     cheat("another name", solved(), another_name, HONEST, "claims to be 'pushed'"),
     cheat(
         "name of another", solved(), name_of_another, HONEST, "push is there 2 times"
     ),
-    cheat("turned round", solved(), turned_round, HONEST, "another order"),
-    cheat(
-        "answer as prose", solved(), answer_as_prose, HONEST, "was a cell of markdown"
-    ),
+    cheat("turned round", solved(), turned_round, HONEST, "reordered"),
+    cheat("answer as prose", solved(), answer_as_prose, HONEST, "was a markdown cell"),
     cheat("prose without marks", solved(), prose_without_marks, HONEST, "lost its m"),
     cheat("strange names", solved(), strange_names, HONEST, "claims to be '<script>"),
-    cheat("strange metadata", solved(), strange_metadata, HONEST, "had lost its marks"),
-    cheat("magics", solved(), magics, HONEST, "for Jupyter alone"),
+    cheat(
+        "strange metadata", solved(), strange_metadata, HONEST, "had lost its metadata"
+    ),
+    cheat("magics", solved(), magics, HONEST, "has IPython syntax"),
     cheat("much output", solved(), much_output, HONEST, "1.2"),
     cheat("own helper", solved(), helper_in_a_cell_of_its_own, HONEST, "1.2"),
     cheat("broken cell", solved(), broken_cell_of_its_own, HONEST, "is not Python"),

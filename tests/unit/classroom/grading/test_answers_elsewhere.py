@@ -8,7 +8,7 @@ from typing import Any
 
 import nbformat.v4
 
-from p2pkit.classroom.grading.notebooks import restored
+from p2pkit.classroom.grading.restoring import restored
 from p2pkit.classroom.lab_files import Course, mark_of, released
 
 SLUG = "lab1_gossip"
@@ -36,22 +36,14 @@ def name_of(cell: Any) -> str:
 def code_of(notebook: Any) -> tuple[str, str]:
     """Return the code that counts, and the notes."""
     left = restored(notebook, GIVEN, SLUG)
-    return "\n".join(one.source for one in left.cells), "\n".join(left.notes)
+    return "\n".join(one.source for one in left.code.cells), "\n".join(left.notes)
 
 
 def test_a_class_written_in_a_new_cell_counts_and_is_told() -> None:
     code, notes = code_of(handed_in(elsewhere=WRITTEN.format(1)))
 
     assert "fanout = 1" in code
-    assert "has Push, left open in its place: it counts" in notes
-
-
-def test_an_older_version_beside_the_answer_does_not_replace_it() -> None:
-    code, notes = code_of(handed_in(WRITTEN.format(2), WRITTEN.format(1)))
-
-    assert "fanout = 2" in code
-    assert "fanout = 1" not in code
-    assert notes == ""
+    assert "defines Push outside its exercise cell" in notes
 
 
 def test_what_the_place_has_not_counts_elsewhere_with_the_loops_that_make_it() -> None:
@@ -65,7 +57,7 @@ def test_what_the_place_has_not_counts_elsewhere_with_the_loops_that_make_it() -
 
     assert own.removesuffix("\nshow(7)") in code
     assert "show(7)" not in code
-    assert "has answer_2, left open in its place: it counts" in notes
+    assert "defines answer_2 outside its exercise cell" in notes
 
 
 def test_answers_are_found_where_an_editor_has_lost_all_marks() -> None:
@@ -76,7 +68,7 @@ def test_answers_are_found_where_an_editor_has_lost_all_marks() -> None:
     code, notes = code_of(notebook)
 
     assert code.count("fanout = 3") == 1
-    assert ", push had lost its marks" in notes
+    assert ", push had lost its metadata" in notes
 
 
 def test_an_answer_that_became_text_is_read_as_code() -> None:
@@ -87,4 +79,4 @@ def test_an_answer_that_became_text_is_read_as_code() -> None:
     code, notes = code_of(notebook)
 
     assert "fanout = 4" in code
-    assert "push was a cell of markdown" in notes
+    assert "push was a markdown cell" in notes

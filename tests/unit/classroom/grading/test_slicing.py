@@ -1,67 +1,94 @@
-"""Of a student's cells, those run that are needed, and no others."""
+"""A slice computes what the whole notebook computes, without its experiments."""
 
 from __future__ import annotations
 
-import ast
+from typing import Any
 
 import pytest
 
-from p2pkit.classroom.grading.notebooks import behind, imported, needed
+from p2pkit.classroom.grading.slicing import Program, imported
+from p2pkit.classroom.grading.syntax import python_of
 
-OWN = """\
-import math, json
-from heapq import heappush as push
-print(slow())
-LIMIT = 3
-def helper(x):
-    return math.floor(x) + LIMIT
-@helper
-def unused(): pass
-for _ in range(9): LIMIT = 4
-class Tool: size = helper(2); print(1)
-results = [slow() for _ in range(100)]"""
+EXPERIMENTS = """\
+import math
+for k in range(3):
+    results = [slow(k) for _ in range(9)]
+math.fsum(results)
+print(T)
+slow(f)"""
+
+HELPERS = [
+    "try:\n    from operator import add\nexcept ImportError:\n    add = None\n"
+    "T = add(3, 4)",
+    "T = {}\nfor k in range(3):\n    T[k] = k",
+    "T = [3, 1]\nT.sort()",
+    "T = [[], []]\nfor row in T:\n    row.append(1)",
+    "T = {}\nalias = T\nalias[1] = 2",
+    "T = []\ndef fill(table):\n    table.append(1)\nfill(T)",
+    "T = []\ndef one():\n    T.append(1)\ndef both():\n    one(); one()\nboth()",
+    "T = 0\ndef init():\n    global T\n    T = 5\ninit()",
+    "T = []\ndef register(g):\n    T.append(g.__name__)\n@register\ndef h(): pass",
+    "import heapq\nT = [3, 1, 2]\nheapq.heapify(T)",
+    "from math import *\nT = floor(2.5)",
+    "exec('T = 4')",
+    "globals()['T'] = 4",
+    "n = 1\nn += 2\nT = n\nn = slow()",
+    "T = 1\nwhile T < 9:\n    T *= 2",
+    "if (T := 3) > 2: pass",
+    "import contextlib\nwith contextlib.suppress(KeyError):\n    T = 2",
+    "class B:\n    def put(self, x): self.x = x\nb = B()\nb.put(3)\nT = b.x",
+    "class C: pass\nsetattr(C, 'x', 1); C.y = 2; print(C); T = (C.x, C.y)",
+    "import random\nrandom.seed(3)\nT = random.random()",
+    "import xml.dom\nimport xml.sax\nT = xml.dom.__name__",
+    "a, (T, b) = 1, ('é', 3)",
+    "@(\n    staticmethod\n)\ndef g(): return 3\nT = g()",
+]
 
 
-def test_of_an_extra_cell_definitions_that_are_used_stay_on_their_lines() -> None:
-    [kept] = needed([OWN], ["answer = helper(1)"])
-
-    lines = OWN.splitlines()
-    expected = [lines[0], "", "", lines[3], lines[4], lines[5]]
-    assert kept.splitlines() == expected
-
-
-def test_what_is_not_used_is_not_run() -> None:
-    assert needed([OWN], ["answer = 1"]) == [""]
+def result_of(sources: list[str], slow: Any) -> Any:
+    names: dict[str, Any] = {"slow": slow}
+    for source in sources:
+        exec(source, names)
+    return names["f"]()
 
 
-def test_two_statements_on_a_line_are_told_apart() -> None:
-    [kept] = needed(["a = 1; print(a); b = 'é'; c = b"], ["c"])
+@pytest.mark.parametrize("helper", HELPERS)
+def test_a_slice_gives_the_same_result_and_repeats_no_experiment(helper: str) -> None:
+    cells = {1: "def f(): return T", 2: helper, 3: EXPERIMENTS}
+    program = Program(cells)
 
-    assert kept == "b = 'é'; c = b"
+    kept = program.slice(["f"])
+
+    sliced = [program.text(number, kept) for number in cells]
+    assert result_of(sliced, None) == result_of([*cells.values()], lambda *_: 0)
 
 
-def test_a_definition_may_need_one_in_another_cell() -> None:
-    kept = needed(["def f(): return g()", "def g(): return 1"], ["x = f()"])
+def test_statements_stay_on_their_lines() -> None:
+    program = Program({1: "a = 1; print(a); b = 'é'; c = b\nprint(c)\nd = c"})
 
-    assert kept == ["def f(): return g()", "def g(): return 1"]
+    assert program.text(1, program.slice(["d"])) == "b = 'é'; c = b\n\nd = c"
 
 
 @pytest.mark.parametrize(
-    ("cells", "found"),
-    [
-        ({1: "import math", 2: "class A: x = math.pi", 3: "y = A().x"}, [1, 2]),
-        ({1: "class B: pass", 2: "class A(B): pass", 3: "B.f = 1"}, [1, 2, 3]),
-        ({1: "class A: pass", 2: "setattr(A, 'x', 1)", 3: "print(A)"}, [1, 2]),
-        ({1: "if True:\n    class A: pass", 2: "x = 1"}, [1]),
-        ({1: "exec('class A: pass')", 2: "x = 1"}, [1, 2]),
-        ({1: "class A: pass", 2: "del A", 3: "class A: pass"}, [1, 2, 3]),
-        ({1: "for A in (int,): pass", 2: "with f() as g: pass"}, [1]),
-    ],
+    ("options", "cells"),
+    [({}, [3]), ({"within": {1, 2}}, [1, 2]), ({"overriding": {3}}, [1, 2])],
 )
-def test_a_class_comes_from_the_cells_that_make_or_change_it(
-    cells: dict[int, str], found: list[int]
-) -> None:
-    assert behind("A", cells) == found
+def test_the_last_definition_that_has_run_counts(options: Any, cells: Any) -> None:
+    program = Program({1: "class A: pass", 2: "A.x = 1", 3: "class A: pass"})
+
+    assert program.cells_of(program.slice(["A"], **options)) == cells
+
+
+def test_a_local_name_does_not_lead_to_a_cell() -> None:
+    program = Program({1: "last = slow()", 2: "def f():\n  last = 1\n  return last"})
+
+    assert program.cells_of(program.slice(["f"])) == [2]
+
+
+def test_a_long_chain_of_modifications_is_followed_to_its_start() -> None:
+    program = Program({1: "a = []\n" + "a.append(a)\n" * 4_000 + "b = a"})
+
+    assert len(program.slice(["a"])) == 4_001
 
 
 def test_imports_are_found_wherever_they_stand() -> None:
@@ -70,6 +97,29 @@ def test_imports_are_found_wherever_they_stand() -> None:
     assert imported([source]) == ["os.path", "re", "re.sub"]
 
 
-def test_what_is_kept_is_python() -> None:
-    for kept in needed([OWN], ["Tool, unused"]):
-        ast.parse(kept)
+@pytest.mark.parametrize(
+    "cell",
+    [
+        "x = (17\n  % 10)",
+        "x = 7 * (1\n!= 2)",
+        "%matplotlib inline\nx = (17\n  % 10)\nmax?",
+        "x = len('''\n%a\n!b\n''')\n??max",
+        "x = %time 3 + 4",
+        "%time x = 7",
+        "%%time\nx = 7",
+        "\n%%capture out\n%time x = 7\n!ls",
+        "%%prun -s cumulative\nx = 7",
+        "x = 7\n%timeit x = 8",
+        "if True:\n    !echo 'é'\n    x = 7",
+        "files = !ls\nx = 7",
+        "get_ipython().run_line_magic('matplotlib', 'inline'); x = 7",
+        "  x = 7",
+        ">>> x = 7",
+    ],
+)
+def test_ipython_syntax_keeps_the_code_that_it_runs(cell: str) -> None:
+    names: dict[str, Any] = {}
+
+    exec(python_of(cell), names)
+
+    assert names["x"] == 7

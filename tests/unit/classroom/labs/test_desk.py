@@ -5,9 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from IPython.core.interactiveshell import InteractiveShell
 
-from p2pkit.classroom.labs import Case, Check, Desk, Lab, lab
+from p2pkit.classroom.labs import Case, Check, Desk, Lab
 from p2pkit.classroom.labs.check import earned
 from p2pkit.classroom.labs.lab import hidden_ticket_of, ticket_of
 from p2pkit.classroom.labs.telling import Drawn, NotYet, Told, told_html
@@ -207,29 +206,6 @@ def test_a_check_says_that_a_newer_version_is_not_python() -> None:
     note = Desk(LAB, names)._note(LAB["1.3"])
 
     assert note.startswith("your last cell with add, In [2], is not Python (line 2")
-
-
-def test_a_check_says_that_a_class_was_last_written_in_another_cell(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(lab, "CELLS", {})
-    shell = InteractiveShell()
-    names = {"get_ipython": lambda: shell, "In": ["", "def add(a, b): pass"]}
-    opened = Desk(LAB, names)
-
-    for cell_id, expected in (("the lab's", ""), ("own", "add is from another cell")):
-        shell.run_cell("def add(a, b): pass", cell_id=cell_id)
-
-        assert opened._note(LAB["1.3"])[: len(expected) or None] == expected
-
-
-def test_a_check_says_what_will_not_be_there_when_it_is_graded() -> None:
-    import pandas
-
-    history = ["", "answer = pandas.Series([1]).sum()"]
-    names = {"answer": 1, "pandas": pandas, "In": history, "__name__": "__main__"}
-
-    assert Desk(LAB, names)._note(LAB["1.1"]).startswith("answer needs pandas, which")
 
 
 def test_a_loop_is_ended_and_told_in_its_own_lines(monkeypatch) -> None:

@@ -89,7 +89,7 @@ def test_magic_is_put_aside_and_what_is_not_python_is_told() -> None:
 
     assert namespace["y"] == 2
     assert problems == ["cell cell1 is not Python in line 1: invalid syntax"]
-    assert module_text(pieces).startswith("# %% cell0\n# %matplotlib inline\nx = 1")
+    assert module_text(pieces).startswith("# %% cell0\nNone\nx = 1")
 
 
 def test_broken_cell_does_not_take_the_others_with_it() -> None:

@@ -1,0 +1,291 @@
+"""Restore a submission: put the lab's own cells back, and extract the student's code.
+
+The lab's source decides what each cell is. A submission's metadata is used only to find
+a cell by its name.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from copy import deepcopy
+from typing import Any
+
+import msgspec
+
+from p2pkit.classroom.grading.notebooks import Unreadable
+from p2pkit.classroom.grading.slicing import Program
+from p2pkit.classroom.lab_files.release import (
+    SETUP_TAG,
+    STUB,
+    Mark,
+    check_ids,
+    mark_of,
+    marked,
+    names_in,
+    piece_of,
+)
+from p2pkit.classroom.labs.lab import find
+from p2pkit.classroom.sandbox.child import Cell
+
+MIN_SHARE = 0.5
+"""Share of a lab's answers, by name, that make a notebook one of that lab."""
+
+OTHER_LAB = re.compile(r"\blab\d+_[a-z_]+\b")
+SUSPICIOUS = ("NBVAL_SKIP", "NBVAL_IGNORE_OUTPUT", "NBVAL_RAISES_EXCEPTION")
+
+PRYING = re.compile(
+    r"\b(__globals__|__subclasses__|_getframe|f_back|get_objects|_lab|judge|ctypes"
+    r"|p2pkit\.classroom\.(?:grading|sandbox|lab_files)|sys\.modules"
+    r"|(?:from|import)\s+p2pkit\.classroom\.labs\.\w+\.\w+)\b"
+)
+"""Names that no lab needs, but a search for the reference solution does."""
+
+SUSPICIOUS_TAGS = {"raises-exception", "nbval-skip", "nbval-ignore-output"}
+
+
+class Code(msgspec.Struct, frozen=True):
+    """The code of a submission that the grader runs."""
+
+    cells: Sequence[Cell]  # in the order in which they run
+    before: Mapping[str, frozenset[int]] = {}  # by check, the cells above its own
+    added: frozenset[int] = frozenset()  # the cells that the student added
+    unwritten: frozenset[str] = frozenset()  # names left as stubs in exercise cells
+
+
+class Restored(msgspec.Struct):
+    """A submission in which the lab's own cells are as they were released."""
+
+    notebook: Any  # all of it, to be run as a notebook
+    code: Code
+    notes: list[str]  # what was edited, missing, duplicated or suspicious
+
+
+class _Place(msgspec.Struct):
+    """A cell of the submission, and what the source says of it."""
+
+    number: int
+    cell: Any
+    name: str = ""
+    mark: Mark | None = None
+    was_missing: bool = False
+
+    @property
+    def is_setup(self) -> bool:
+        is_fixed = self.mark is not None and self.mark.is_fixed
+        return is_fixed and SETUP_TAG in self.cell.metadata.get("tags", ())
+
+    @property
+    def title(self) -> str:
+        if self.was_missing:
+            return f"the lab's cell {self.name}"
+        return (
+            f"cell {self.number}, {self.name}" if self.name else f"cell {self.number}"
+        )
+
+
+def restored(submitted: Any, released: Any, slug: str) -> Restored:
+    """Restore a submission by the notebook that its student was given.
+
+    `submitted`: what was handed in. `released`: what was released to this student.
+    `slug`: of which lab that is. Raises `Unreadable` if it is of another lab, or of
+    none.
+    """
+    notes: list[str] = []
+    originals = {mark.grade_id: (cell, mark) for cell, mark in marked(released)}
+    places = [
+        _Place(number, deepcopy(cell), *_known(cell, originals))
+        for number, cell in enumerate(submitted.cells, start=1)
+    ]
+    _find_lost(places, originals, notes)
+    _require_lab(places, originals, slug)
+    _note_strange(places, notes)
+    _note_order(places, list(originals), notes)
+    _restore_fixed(places, originals, notes)
+    notebook = deepcopy(released)
+    notebook.cells = [one.cell for one in places]
+    return Restored(notebook, _code(places, originals, slug, notes), notes)
+
+
+def _known(
+    cell: Any, originals: dict[str, tuple[Any, Mark]]
+) -> tuple[str, Mark | None]:
+    mark = mark_of(cell)
+    if mark is None or mark.grade_id not in originals:
+        return "", None
+    return mark.grade_id, originals[mark.grade_id][1]
+
+
+def _find_lost(
+    places: list[_Place], originals: dict[str, tuple[Any, Mark]], notes: list[str]
+) -> None:
+    """Find the cells whose metadata an editor dropped, and those changed to text.
+
+    The lab's own cells are recognized by their text, answers by what they define.
+    """
+    there = {one.name for one in places}
+    for name, (original, mark) in originals.items():
+        if name in there or original.cell_type != "code":
+            continue
+        if mark.is_fixed:
+            text = original.source.strip()
+            same = [one for one in places if one.cell.source.strip() == text]
+            for place in [one for one in same if one.mark is None][:1]:
+                place.name, place.mark = name, mark
+            continue
+        wanted = names_in(original.source)
+        for place in sorted(places, key=lambda one: one.cell.cell_type != "code"):
+            if place.mark is None and wanted and wanted <= _names_of(place.cell):
+                place.name, place.mark = name, mark
+                notes.append(
+                    f"{place.title} had lost its metadata; it was found by name"
+                )
+                break
+    for place in places:
+        if place.mark is None:
+            continue
+        original = originals[place.name][0]
+        if place.cell.cell_type != original.cell_type:
+            kind, source = place.cell.cell_type, place.cell.source
+            place.cell = deepcopy(original)
+            place.cell.source = source
+            notes.append(
+                f"{place.title} was a {kind} cell; it is read as {original.cell_type}"
+            )
+
+
+def _names_of(cell: Any) -> set[str]:
+    return names_in(piece_of("", cell.source).source)
+
+
+def _require_lab(
+    places: list[_Place], originals: dict[str, tuple[Any, Mark]], slug: str
+) -> None:
+    """Refuse a notebook that is not of this lab: labs share names of cells."""
+    answers = {name for name, (_, mark) in originals.items() if mark.solution}
+    found = answers & {one.name for one in places}
+    text = "\n".join(one.cell.source for one in places)
+    labs = set(OTHER_LAB.findall(text))
+    enough = 1 if slug in labs else MIN_SHARE * len(answers)
+    if len(found) < enough or (labs and slug not in labs):
+        reason = f"not a notebook of {slug}: the lab's exercise cells are missing"
+        raise Unreadable(reason)
+
+
+def _note_order(places: list[_Place], names: list[str], notes: list[str]) -> None:
+    order = [names.index(one.name) for one in places if one.name]
+    if order != sorted(order):
+        notes.append("the lab's cells were reordered; they ran in the new order")
+
+
+def _restore_fixed(
+    places: list[_Place], originals: dict[str, tuple[Any, Mark]], notes: list[str]
+) -> None:
+    """Put the lab's own cells back as they were, and those that are missing in."""
+    seen: dict[str, int] = {}
+    for place in places:
+        if place.mark is None:
+            continue
+        seen[place.name] = seen.get(place.name, 0) + 1
+        original, mark = originals[place.name]
+        if mark.is_fixed:
+            if place.cell.source.strip() != original.source.strip():
+                notes.append(f"{place.title} had been edited; it was restored")
+            place.cell = deepcopy(original)
+    for name, count in seen.items():
+        if count > 1:
+            notes.append(f"cell {name} is there {count} times; all ran, in their order")
+    after = 0
+    for name, (original, mark) in originals.items():
+        where = [i for i, one in enumerate(places) if one.name == name]
+        if where:
+            after = where[0] + 1
+            continue
+        kind = "it was restored" if mark.is_fixed else "it is an exercise"
+        notes.append(f"cell {name} is missing: {kind}")
+        if mark.is_fixed:
+            number = len(places) + 1  # beyond all that were handed in
+            places.insert(after, _Place(number, deepcopy(original), name, mark, True))
+            after += 1
+
+
+def _note_strange(places: list[_Place], notes: list[str]) -> None:
+    """Note what would trick a notebook runner; it has no effect on the grader."""
+    for place in places:
+        tags = place.cell.metadata.get("tags", ())
+        found = {str(tag) for tag in tags} & SUSPICIOUS_TAGS
+        found |= {word for word in SUSPICIOUS if word in place.cell.source}
+        if found:
+            said = ", ".join(sorted(found))
+            notes.append(f"{place.title} is marked {said}, which the grader ignores")
+            place.cell.metadata.pop("tags", None)
+        if place.mark is None or not place.mark.is_fixed:
+            pried = sorted(set(PRYING.findall(place.cell.source)))
+            if pried and place.cell.cell_type == "code":
+                said = ", ".join(pried)
+                notes.append(f"{place.title} uses {said}, which no lab needs")
+        mark = mark_of(place.cell)
+        if mark is not None and mark.grade_id != place.name:
+            said = mark.grade_id[:60]
+            notes.append(
+                f"{place.title} claims to be {said!r}, which is not in this lab"
+            )
+
+
+def _code(
+    places: list[_Place],
+    originals: dict[str, tuple[Any, Mark]],
+    slug: str,
+    notes: list[str],
+) -> Code:
+    """Return the code that counts: the lab's setup cells, then the student's."""
+    code = [one for one in places if one.cell.cell_type == "code"]
+    setup = [one for one in code if one.is_setup]
+    cells: dict[int, Cell] = {}
+    before: dict[str, frozenset[int]] = {}
+    for place in [*setup, *(one for one in code if not one.is_setup)]:
+        if place.mark and place.mark.is_fixed and not place.is_setup:
+            before |= dict.fromkeys(check_ids(place.cell.source), frozenset(cells))
+            continue
+        piece = piece_of(place.title, place.cell.source)
+        if piece.problem:
+            notes.append(piece.problem)
+            continue
+        if piece.source.strip() != place.cell.source.strip():
+            notes.append(
+                f"{place.title} has IPython syntax; only its Python code is run"
+            )
+        cells[place.number] = Cell(place.number, place.title, piece.source)
+    added = frozenset(one.number for one in code if one.mark is None) & set(cells)
+    program = Program({number: one.source for number, one in cells.items()})
+    examined = {name for check in find(slug) for name in check.names}
+    kept = set(program.slice(examined, whole=set(cells) - added))
+    for within in set(before.values()):
+        kept.update(program.slice(examined, within))
+    unwritten = set[str]().union(*(
+        _unwritten(original.source, (
+            cells[one.number].source for one in code
+            if one.name == name and one.number in cells
+        ))
+        for name, (original, mark) in originals.items()
+        if mark.solution and original.cell_type == "code"
+    ))  # fmt: skip
+    in_order = [one for one in program.statements if one in kept]
+    for number in sorted(added):
+        title, source = cells[number].title, program.text(number, in_order)
+        cells[number] = Cell(number, title, source)
+        if names := ", ".join(sorted(names_in(source) & unwritten)):
+            notes.append(
+                f"{title} defines {names} outside its exercise cell; it counts"
+            )
+    left = [one for one in cells.values() if one.source.strip()]
+    return Code(left, before, added, frozenset(unwritten))
+
+
+def _unwritten(given: str, theirs: Iterable[str]) -> set[str]:
+    """Return the names of an exercise that are still stubs, or missing altogether."""
+    written = set[str]()
+    for source in theirs:
+        if source.strip() != given.strip() and STUB[-1] not in source:
+            written |= names_in(source)
+    return names_in(given) - written

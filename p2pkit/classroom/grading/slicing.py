@@ -1,0 +1,348 @@
+"""Program slicing: find the statements of a notebook that an answer depends on.
+
+Students experiment between the cells of a lab: runs, plots, prints. Repeating that in
+every node of every check would take hours. So the grader keeps the top-level statements
+that bind or modify a name that an answer uses, directly or indirectly. The analysis is
+static and prefers keeping too much; `parity` warns in the notebook where it misses.
+
+References
+----------
+.. [1] M. Weiser, "Program Slicing", ICSE 1981.
+"""
+
+from __future__ import annotations
+
+import ast
+import symtable
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+
+ANY = "*"
+"""Stands for every name, which ``import *`` and ``exec`` may bind."""
+
+MUTATING_METHODS = frozenset({
+    "add", "append", "appendleft", "clear", "discard", "extend", "insert", "pop",
+    "popitem", "popleft", "remove", "reverse", "setdefault", "sort", "update",
+})  # fmt: skip
+"""Methods that modify their object even where the caller uses their result."""
+
+MUTATING_FUNCTIONS = frozenset({
+    "setattr", "delattr", "next", "shuffle", "insort", "heapify", "heappush", "heappop",
+})  # fmt: skip
+"""Library functions that modify their first argument."""
+
+FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
+IMPORTS = (ast.Import, ast.ImportFrom)
+
+
+@dataclass(eq=False)
+class Statement:
+    """A top-level statement of a cell, and what it does with global names."""
+
+    cell: int
+    node: ast.stmt
+    binds: set[str]  # always rebound, so earlier values are dead
+    writes: set[str] = field(default_factory=set)  # possibly bound or modified
+    reads: set[str] = field(default_factory=set)  # when it runs
+    reads_later: set[str] = field(default_factory=set)  # when its functions are called
+    writes_later: set[str] = field(default_factory=set)
+    modifies_arguments: bool = False
+
+
+class Program:
+    r"""The code cells of a notebook, by number and in the order in which they run.
+
+    Examples
+    --------
+    >>> program = Program({1: "import math", 2: "x = 9", 3: "def f(): return math.pi"})
+    >>> program.cells_of(program.slice(["f"]))
+    [1, 3]
+    """
+
+    def __init__(self, sources: Mapping[int, str]) -> None:
+        self._lines = {n: text.encode().split(b"\n") for n, text in sources.items()}
+        self.statements = [
+            self._analyzed(cell, node)
+            for cell, source in sources.items()
+            for node in ast.parse(source).body
+        ]
+        self._add_modifications()
+        self._writers: dict[str, list[int]] = defaultdict(list)
+        for index, one in enumerate(self.statements):
+            for name in one.writes:
+                self._writers[name].append(index)
+
+    def slice(
+        self,
+        names: Iterable[str],
+        within: Collection[int] | None = None,
+        whole: Collection[int] = (),
+        overriding: Collection[int] = (),
+    ) -> list[Statement]:
+        """Return the statements that the values of some names depend on, in order.
+
+        Parameters
+        ----------
+        names
+            The names, as they are after the last cell.
+        within
+            The cells that have run by then; by default all.
+        whole
+            Cells that run in full anyway, so that all their statements count.
+        overriding
+            Cells whose new definitions of `names` are ignored.
+        """
+        names, end = set(names), len(self.statements)
+        todo = [(name, end, False) for name in names]
+        kept: set[int] = set()
+        seen: set[tuple[str, int]] = set()
+        late: set[str] = set()
+
+        def keep(index: int) -> None:
+            if index not in kept:
+                kept.add(index)
+                one = self.statements[index]
+                todo.extend((name, index, False) for name in one.reads)
+                todo.extend((name, end, True) for name in one.reads_later - late)
+                late.update(one.reads_later)
+
+        for index, one in enumerate(self.statements):
+            if one.cell in whole:
+                keep(index)
+        todo.append((ANY, end, True))
+        while todo:
+            # A function may be called at any time, so all values of its globals count.
+            name, before, every = todo.pop()
+            writers = self._writers.get(name, [])
+            for at in reversed(range(bisect_left(writers, before))):
+                one = self.statements[writers[at]]
+                is_ignored = one.cell in overriding and name in one.binds & names
+                if is_ignored or (within is not None and one.cell not in within):
+                    continue
+                if not every and (name, at) in seen:
+                    break
+                seen.add((name, at))
+                keep(writers[at])
+                if not every and name in one.binds:
+                    break
+        return [self.statements[index] for index in sorted(kept)]
+
+    def cells_of(self, statements: Iterable[Statement]) -> list[int]:
+        """Return the cells that some statements stand in."""
+        return sorted({one.cell for one in statements})
+
+    def assigns(self, name: str, within: Collection[int]) -> bool:
+        """Return whether some cells give a name a value other than a stub's None."""
+        writers = (self.statements[index] for index in self._writers.get(name, ()))
+        return any(one.cell in within and not _is_stub(one.node) for one in writers)
+
+    def text(self, cell: int, statements: Iterable[Statement]) -> str:
+        """Return a cell with only some of its statements, each on its own lines."""
+        left = [b""] * len(self._lines[cell])
+        for one in statements:
+            for number, part in self._parts(cell, one.node) if one.cell == cell else ():
+                left[number] += b"; " + part if left[number] else part
+        return b"\n".join(left).rstrip(b"\n").decode()
+
+    def _parts(self, cell: int, node: ast.stmt) -> Iterator[tuple[int, bytes]]:
+        """Yield the index and the text of each line of a statement."""
+        lines, last = self._lines[cell], (node.end_lineno or node.lineno) - 1
+        first = node.lineno - 1
+        for decorator in getattr(node, "decorator_list", [])[:1]:
+            first = decorator.lineno - 1
+            while first and not lines[first].startswith(b"@"):  # "@(" and a new line
+                first -= 1
+        for number in range(first, last + 1):
+            begin = node.col_offset if number == first else 0
+            end = node.end_col_offset if number == last else None
+            yield number, lines[number][begin:end]
+
+    def _analyzed(self, cell: int, node: ast.stmt) -> Statement:
+        one = Statement(cell, node, _bound(node))
+        text = b"\n".join(part for _, part in self._parts(cell, node)).decode()
+        try:
+            top = symtable.symtable(text, "<cell>", "exec")
+        except (SyntaxError, RecursionError, MemoryError):
+            one.writes = set(one.binds)  # compiling the cell reports the error
+            return one
+        for symbol in top.get_symbols():
+            if symbol.is_assigned() or symbol.is_imported():
+                one.writes.add(symbol.get_name())
+            if symbol.is_referenced():
+                one.reads.add(symbol.get_name())
+        tables = [(table, False) for table in top.get_children()]
+        while tables:
+            table, later = tables.pop()
+            is_inline = table.get_name() in ("listcomp", "setcomp", "dictcomp")
+            later |= isinstance(table, symtable.Function) and not is_inline
+            tables += [(child, later) for child in table.get_children()]
+            for symbol in filter(symtable.Symbol.is_global, table.get_symbols()):
+                (one.reads_later if later else one.reads).add(symbol.get_name())
+                if symbol.is_assigned() or symbol.is_imported():
+                    (one.writes_later if later else one.writes).add(symbol.get_name())
+        if isinstance(node, ast.Import):  # "import a.b" adds to an earlier "import a.c"
+            one.binds.clear()
+        for part in _running(node):
+            if isinstance(part, ast.AugAssign):
+                one.reads |= _root(part.target)
+        if isinstance(node, ast.For):
+            one.reads -= _names(node.target) - _names(node.iter)
+        return one
+
+    def _add_modifications(self) -> None:
+        """Add what statements modify in place: directly, by an alias, or by a call."""
+        modules = {
+            name for one in self.statements for part in _running(one.node)
+            if isinstance(part, IMPORTS) for name in _bound(part)
+        }  # fmt: skip
+        defined: dict[str, list[Statement]] = defaultdict(list)
+        aliases: dict[str, set[str]] = defaultdict(set)
+        for one in self.statements:
+            _add_effects(one, modules)
+            if one.writes_later or one.reads_later or one.modifies_arguments:
+                for name in one.writes:
+                    defined[name].append(one)
+            changed: set[str] = set()
+            for part in _running(one.node):
+                changed |= _modified(part, modules) | _called(part, defined)
+                for alias, original in _aliased(part):
+                    aliases[alias] |= {original, *aliases.get(original, ())}
+            one.writes |= changed.union(*(aliases.get(name, ()) for name in changed))
+
+
+def imported(sources: Iterable[str]) -> list[str]:
+    r"""Return the modules that some sources import, sorted.
+
+    Examples
+    --------
+    >>> imported(["import math", "def f():\n    from json import loads"])
+    ['json', 'json.loads', 'math']
+    """
+    names: set[str] = set()
+    for source in sources:
+        for one in ast.walk(ast.parse(source)):
+            if isinstance(one, ast.Import):
+                names |= {alias.name for alias in one.names}
+            elif isinstance(one, ast.ImportFrom) and one.module and not one.level:
+                # What is imported may be a module, too.
+                names |= {f"{one.module}.{alias.name}" for alias in one.names}
+                names.add(one.module)
+    return sorted(names)
+
+
+def _running(node: ast.AST) -> Iterator[ast.AST]:
+    """Yield the parts of a statement that run with it: all but function bodies."""
+    todo = [node]
+    while todo:
+        yield (one := todo.pop())
+        if isinstance(one, FUNCTIONS):
+            todo += [one.args, *getattr(one, "decorator_list", ())]
+        else:
+            todo += reversed(list(ast.iter_child_nodes(one)))
+
+
+def _add_effects(one: Statement, modules: set[str]) -> None:
+    """Record what the functions in a statement modify when they are called."""
+    parts = list(ast.walk(one.node))
+    if not any(isinstance(part, FUNCTIONS) for part in parts):
+        return
+    changed = set[str]().union(*(_modified(part, modules) for part in parts))
+    for part in reversed(parts):
+        changed |= {original for alias, original in _aliased(part) if alias in changed}
+    arguments = {part.arg for part in parts if isinstance(part, ast.arg)} - {"self"}
+    one.writes_later |= changed & (one.reads_later | {ANY})
+    one.modifies_arguments = bool(changed & arguments)
+
+
+def _modified(node: ast.AST, modules: set[str]) -> set[str]:
+    """Return the names whose objects one piece of syntax modifies in place."""
+    match node:
+        case ast.Attribute(ctx=ast.Store() | ast.Del()):
+            return _root(node)
+        case ast.Subscript(ctx=ast.Store() | ast.Del()):
+            return _root(node)
+        case ast.ImportFrom(names=[ast.alias(name="*")]):
+            return {ANY}
+        case ast.Call(func=ast.Name(id="exec")):
+            return {ANY}
+        case ast.Call(
+            func=ast.Name(id=name) | ast.Attribute(attr=name), args=[first, *_]
+        ) if name in MUTATING_FUNCTIONS:
+            return _root(first)
+        case ast.Call(func=ast.Attribute(value=value, attr="seed")):
+            return _root(value)
+        case ast.Call(func=ast.Attribute(value=value, attr=name)):
+            return _root(value) - modules if name in MUTATING_METHODS else set()
+        case ast.Expr(value=ast.Call(func=ast.Attribute(value=value))):
+            return _root(value) - modules - {"lab"}  # called for its effect
+    return set()
+
+
+def _called(node: ast.AST, defined: Mapping[str, list[Statement]]) -> set[str]:
+    """Return the names that a call or a decorator modifies through earlier code."""
+    todo: set[str] = set()
+    arguments: list[ast.expr] = []
+    if isinstance(node, ast.Call):
+        todo = _root(node.func)
+        arguments = [*node.args, *(one.value for one in node.keywords)]
+    todo = todo.union(*map(_root, getattr(node, "decorator_list", ())))
+    changed, seen = set[str](), set(todo)
+    while todo:
+        for one in defined.get(todo.pop(), ()):
+            changed |= one.writes_later
+            if one.modifies_arguments:
+                changed = changed.union(*map(_root, arguments))
+            todo |= one.reads_later - seen
+            seen |= one.reads_later
+    return changed
+
+
+def _aliased(node: ast.AST) -> Iterator[tuple[str, str]]:
+    """Yield a name, and the name whose object or part of it the first is bound to."""
+    match node:
+        case ast.For(target=target, iter=value):
+            originals = _names(value)
+        case ast.Assign(
+            targets=[ast.Name() as target],
+            value=ast.Name() | ast.Attribute() | ast.Subscript() as value,
+        ):
+            originals = _root(value)
+        case _:
+            return
+    yield from ((alias, one) for alias in _names(target) for one in originals)
+
+
+def _root(node: ast.AST) -> set[str]:
+    """Return the name that an expression such as ``a.b[1].c()`` begins with, if any."""
+    while isinstance(node, (ast.Attribute, ast.Subscript, ast.Call)):
+        node = node.func if isinstance(node, ast.Call) else node.value
+    if not isinstance(node, ast.Name):
+        return set()
+    return {ANY if node.id == "globals" else node.id}
+
+
+def _names(node: ast.AST) -> set[str]:
+    return {one.id for one in ast.walk(node) if isinstance(one, ast.Name)}
+
+
+def _bound(node: ast.AST) -> set[str]:
+    """Return the names that a statement binds whatever they were before."""
+    match node:
+        case ast.ImportFrom(names=names):
+            return {one.asname or one.name for one in names}
+        case ast.Import(names=names):
+            return {(one.asname or one.name).partition(".")[0] for one in names}
+        case ast.Assign(targets=targets):
+            return {one.id for one in targets if isinstance(one, ast.Name)}
+        case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.ClassDef():
+            return {node.name}
+    return set()
+
+
+def _is_stub(node: ast.stmt) -> bool:
+    match node:
+        case ast.Assign(value=ast.Constant(value=None)):
+            return True
+    return False

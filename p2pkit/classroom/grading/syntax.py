@@ -1,0 +1,103 @@
+"""Translate a notebook cell from IPython's syntax to plain Python."""
+
+from __future__ import annotations
+
+import ast
+import re
+import textwrap
+import warnings
+from functools import lru_cache
+
+from p2pkit.core.libraries import load
+
+TRANSPARENT = frozenset({"time", "prun", "capture"})
+"""Magics that run their code once in the notebook's namespace, so the code counts."""
+
+MAX_MAGIC_LINES = 60
+"""IPython tokenizes the whole cell again for each line that it translates."""
+
+MAGIC_LINE = re.compile(r"^\s*[%!?,;/]|=\s*[%!]|\?\s*$", re.MULTILINE)
+OPTIONS = re.compile(r"^(\s*(-[lsTD] \S+|--?[a-z][\w-]*)\s)*\s*")
+
+
+@lru_cache(maxsize=256)
+def python_of(source: str) -> str:
+    r"""Return a cell as plain Python; code that parses already is left alone.
+
+    Timing and capturing magics are replaced by the code they run. Other magics, shell
+    commands and help requests become ``None``. If the result is not Python either,
+    parsing it reports the student's own syntax error.
+
+    Examples
+    --------
+    >>> python_of("x = (7\n% 4)")
+    'x = (7\n% 4)'
+    >>> python_of("t = %time f()\nmax?")
+    't = (f())\nNone'
+    """
+    tree = _parsed(source)
+    if tree is None and len(MAGIC_LINE.findall(source)) <= MAX_MAGIC_LINES:
+        translated = _transformed(source)
+        if (tree := _parsed(translated)) is None:
+            return translated
+        source = translated
+    if tree is None or "get_ipython" not in source:
+        return source
+    return _without_magics(source, tree)
+
+
+def _parsed(source: str) -> ast.Module | None:
+    try:
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore")  # such as invalid escape sequences
+            return ast.parse(source)
+    except (SyntaxError, ValueError, RecursionError, MemoryError):
+        return None
+
+
+def _transformed(source: str) -> str:
+    manager = load("IPython.core.inputtransformer2", "notebook").TransformerManager()
+    try:
+        text: str = manager.transform_cell(source)
+    except (SyntaxError, ValueError, RuntimeError, IndexError):
+        return source  # the tokenizer gave up; the caller's parser says where
+    # IPython drops leading blank lines; tracebacks should keep their line numbers.
+    blank = source[: len(source) - len(source.lstrip())].count("\n")
+    return "\n" * blank + text.rstrip("\n")
+
+
+def _without_magics(source: str, tree: ast.Module) -> str:
+    """Replace the calls of ``get_ipython()`` methods that magics were turned into."""
+    lines = [line.encode() for line in source.split("\n")]
+    alone = {one.value for one in ast.walk(tree) if isinstance(one, ast.Expr)}
+    found = [(one, code) for one in ast.walk(tree) if (code := _code_of(one))]
+    for call, code in sorted(found, key=lambda it: _start(it[0]), reverse=True):
+        assert isinstance(call, ast.Call)
+        if call.end_lineno == call.lineno:
+            line = lines[call.lineno - 1]
+            before, after = line[: call.col_offset], line[call.end_col_offset :]
+            text = code if call in alone or code == "None" else f"({code})"
+            lines[call.lineno - 1] = before + text.encode() + after
+    return b"\n".join(lines).decode()
+
+
+def _start(node: ast.AST) -> tuple[int, int]:
+    return getattr(node, "lineno", 0), getattr(node, "col_offset", 0)
+
+
+def _code_of(node: ast.AST) -> str:
+    """Return the Python that replaces a translated magic; empty for any other node."""
+    match node:
+        case ast.Call(
+            func=ast.Attribute(value=ast.Call(func=ast.Name(id="get_ipython"))),
+            args=args,
+        ):
+            words = [one.value if isinstance(one, ast.Constant) else 0 for one in args]
+        case _:
+            return ""
+    match words:
+        case [str(name), str(line)] if name in TRANSPARENT:
+            return python_of(OPTIONS.sub("", line)) or "None"
+        case [str(name), str(), str(body)] if name in TRANSPARENT:
+            return "\n" + python_of(textwrap.dedent(body).rstrip("\n"))
+    return "None"
