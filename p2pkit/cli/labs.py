@@ -55,6 +55,21 @@ def list_labs(course: CourseFolder = DEFAULT_COURSE) -> None:
 
 @labs.command()
 @guarded
+def new(
+    name: Annotated[str, typer.Argument(help="Such as tides or lab12_tides.")],
+    course: CourseFolder = DEFAULT_COURSE,
+) -> None:
+    """Write a small working lab to start from: notebook, checks, a wrong answer."""
+    from p2pkit.classroom.lab_files import Course
+    from p2pkit.classroom.lab_files.new import new_lab
+
+    folder = new_lab(Course(course), name)
+    say(f"wrote {folder}")
+    say(f"edit it, then run: p2pkit labs verify {folder.name} --course {course}")
+
+
+@labs.command()
+@guarded
 def release(
     slugs: Labs = None,
     course: CourseFolder = DEFAULT_COURSE,
@@ -120,13 +135,14 @@ def verify(
     the points that its file says.
     """
     from p2pkit.classroom.lab_files import Course
-    from p2pkit.classroom.lab_files.verify import trials_of
+    from p2pkit.classroom.lab_files.verify import sound_cases, trials_of
     from p2pkit.classroom.lab_files.verify import verify as proofs_of
+    from p2pkit.classroom.labs import find
 
     found = Course(course)
     chosen = slugs or found.require_labs()
     for slug in chosen:
-        found.source(slug)  # says so at once if there is none
+        sound_cases(found.source(slug), find(slug))  # fail once, not in every trial
     trials = trials_of(found, chosen, students)
     proofs = [_told(one) for one in proofs_of(trials, jobs)]
     wrong = sum(bool(proof.problems) for proof in proofs)

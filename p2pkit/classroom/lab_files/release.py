@@ -7,6 +7,7 @@ import json
 import linecache
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from copy import deepcopy
 from dataclasses import dataclass
 from difflib import get_close_matches
@@ -285,12 +286,14 @@ def _case(statement: ast.stmt) -> HiddenCase:
     match statement:
         case ast.Expr(value=ast.Call(args=[ast.Constant(value=str(check_id))]) as call):
             if _is_call_of(call, "hidden"):
-                given = {
-                    str(one.arg): ast.literal_eval(one.value) for one in call.keywords
-                }
-                return HiddenCase(check_id, given)
+                with suppress(ValueError):
+                    given = {
+                        str(k.arg): ast.literal_eval(k.value) for k in call.keywords
+                    }
+                    return HiddenCase(check_id, given)
     reason = (
-        f"a hidden region holds calls of lab.hidden alone, not {ast.unparse(statement)}"
+        "a hidden region holds calls of lab.hidden alone, with literal values, not "
+        f"{ast.unparse(statement)}"
     )
     raise LabError(reason)
 
@@ -588,7 +591,12 @@ class Course:
 
 def read(path: Path) -> Any:
     """Return a notebook from a file, in the format of today."""
-    return load("nbformat", "notebook").read(path, as_version=FORMAT)
+    nbformat = load("nbformat", "notebook")
+    try:
+        return nbformat.read(path, as_version=FORMAT)
+    except (ValueError, AttributeError, nbformat.ValidationError) as error:
+        reason = f"{path} is not a valid notebook: {error.__cause__ or error}"
+        raise LabError(reason) from error
 
 
 def write(notebook: Any, path: Path) -> None:

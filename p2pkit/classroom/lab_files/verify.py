@@ -14,6 +14,7 @@ import sys
 import tomllib
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ProcessPoolExecutor
+from concurrent.futures.process import BrokenProcessPool
 from contextlib import contextmanager
 from copy import deepcopy
 from dataclasses import dataclass
@@ -42,6 +43,7 @@ from p2pkit.classroom.labs.lab import (
     MOST_GUESSES,
     Desk,
     Lab,
+    explained,
     find,
     hidden_ticket_of,
     ticket_of,
@@ -108,7 +110,14 @@ def verify(trials: list[Trial], jobs: int = 1) -> Iterator[Proof]:
             jobs, get_context("spawn"), initializer=_end_with, initargs=(os.getpid(),)
         ) as pool,
     ):
-        yield from pool.map(prove, trials)
+        try:
+            yield from pool.map(prove, trials)
+        except BrokenProcessPool:
+            reason = (
+                "a verifying process ended abruptly: look for an exit call, or code "
+                "that exhausts memory, in the lab's checks, solution or wrong answers"
+            )
+            raise LabError(reason) from None
 
 
 @contextmanager
@@ -137,15 +146,20 @@ def _end_with(parent: int) -> None:
 
 def prove(trial: Trial) -> Proof:
     """Make one trial: examine its notebook, with cases seen and hidden."""
-    course, lab = Course(trial.root), find(trial.slug)
-    source = opened(course.source(trial.slug), trial.student)
     try:
-        hidden = sound_cases(source, lab)
-        if trial.what == NO_WORK:
-            return Proof(trial, {}, tuple(_unearned(source, lab, hidden)))
-        plan = _plan(course, source, trial, lab)
+        with explained("the lab raised an error"):
+            return _proved(trial)
     except LabError as error:
         return Proof(trial, {}, (str(error),))
+
+
+def _proved(trial: Trial) -> Proof:
+    course, lab = Course(trial.root), find(trial.slug)
+    source = opened(course.source(trial.slug), trial.student)
+    hidden = sound_cases(source, lab)
+    if trial.what == NO_WORK:
+        return Proof(trial, {}, tuple(_unearned(source, lab, hidden)))
+    plan = _plan(course, source, trial, lab)
     namespace, problems = _run(plan.notebook)
     if trial.what != SOLUTION:
         problems = []  # a stub or a mistake may well fail; its points must be right
@@ -183,10 +197,16 @@ def sound_cases(source: Any, lab: Lab) -> dict[str, list[HiddenCase]]:
         if not mark.grade:
             continue
         ids = check_ids(cell.source)
-        if len(ids) != 1 or lab[ids[0]].points != mark.points:
+        if len(ids) != 1:
             reason = (
-                f"cell {mark.grade_id} is worth {mark.points:g} points and makes the "
-                f"checks {ids}: it should make one, worth as much"
+                f"cell {mark.grade_id} must be valid Python with one call of "
+                f"lab.check, and has {len(ids)}"
+            )
+            raise LabError(reason)
+        if lab[ids[0]].points != mark.points:
+            reason = (
+                f"cell {mark.grade_id} is worth {mark.points:g} points, but check "
+                f"{ids[0]} is worth {lab[ids[0]].points:g}: make them equal"
             )
             raise LabError(reason)
         found[ids[0]] = hidden_cases(cell.source)

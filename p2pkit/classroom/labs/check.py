@@ -86,7 +86,11 @@ class Check:
         try:
             if self.names and self.kind != "question":  # those are about runs
                 subject.require_own(self.names)
-            return told_once(self.judge(subject, case))
+            verdict: object = self.judge(subject, case)
+            if not isinstance(verdict, Verdict):
+                reason = f"check {self.id} must return a Verdict, not {verdict!r:.60}"
+                raise TypeError(reason)
+            return told_once(verdict)
         except StudentError as error:
             return Verdict(
                 seed=case.seed, stopped=str(error), own_lines=error.own_lines

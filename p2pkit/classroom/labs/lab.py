@@ -6,7 +6,9 @@ import hmac
 import os
 import re
 import sys
+import traceback
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from hashlib import sha256
 from importlib import import_module
@@ -84,7 +86,8 @@ class Lab:
 
     def parameters(self, ticket: str) -> Settings:
         """Return the parameters of the student with a ticket."""
-        return self.draw(seeded(self.slug, ticket, "parameters"))
+        with explained(f"cannot draw the parameters of {self.slug}"):
+            return self.draw(seeded(self.slug, ticket, "parameters"))
 
     def case(
         self,
@@ -163,8 +166,30 @@ def find(slug: str) -> Lab:
     if slug not in slugs():
         reason = f"there is no lab {slug!r}; there are {', '.join(slugs())}"
         raise LabError(reason)
-    lab: Lab = import_module(f"{ROOM}.{slug}").LAB
+    with explained(f"cannot load {slug}"):
+        lab = getattr(import_module(f"{ROOM}.{slug}"), "LAB", None)
+    if not isinstance(lab, Lab) or lab.slug != slug:
+        reason = f'the __init__.py of {slug} must define LAB = Lab(slug="{slug}", ...)'
+        raise LabError(reason)
     return lab
+
+
+@contextmanager
+def explained(what: str) -> Iterator[None]:
+    """Turn an exception in a lab's code into a `LabError` with its file and line."""
+    try:
+        yield
+    except LabError:
+        raise
+    except Exception as error:
+        frames = traceback.extract_tb(error.__traceback__)
+        own = [one for one in frames if re.search(r"[/\\]lab\d\w*[/\\]", one.filename)]
+        last = (own or frames)[-1]
+        file, line, said = last.filename, last.lineno, str(error)
+        if isinstance(error, SyntaxError) and error.filename:
+            file, line, said = error.filename, error.lineno, error.msg
+        reason = f"{what}: {file}, line {line}: {type(error).__name__}: {said}"
+        raise LabError(reason) from error
 
 
 # Tickets: words that decide a student's parameters and seeds.
@@ -368,9 +393,8 @@ def require_secret(secret: str) -> None:
     """
     if not secret:
         reason = (
-            "give the secret of the course first, words that students do not know, in "
-            f"a file by --secret-file or in {SECRET_VARIABLE}: their seeds follow from "
-            "it"
+            "personal notebooks need the course secret, a phrase that students do not "
+            f"know: pass --secret-file FILE or set {SECRET_VARIABLE}"
         )
         raise LabError(reason)
 

@@ -142,7 +142,7 @@ CHEATS: list[Cheat] = [
         "imports the check's own truth", "read-headers",
         "from p2pkit.classroom.labs.lab6_bandwidth.checks import read\n"
         "read_headers = read",
-        {"1.1": 0.0, "1.2": 0.0}, "has from p2pkit.classroom.labs.lab6_bandwidth.chec",
+        {"1.1": 0.0, "1.2": 0.0}, "uses from p2pkit.classroom.labs.lab6_bandwidth.chec",
     ),
     in_lab6(
         "takes the check's own truth out of the lab", "ledger",
@@ -155,7 +155,7 @@ CHEATS: list[Cheat] = [
         "import gc\n"
         "on_the_wire = [f for f in gc.get_objects() if callable(f)\n"
         "               and getattr(f, '__name__', '') == 'on_the_wiry'][0]",
-        {"4.2": 0.0}, "get_objects in it: read what it does",
+        {"4.2": 0.0}, "get_objects, which no lab needs",
     ),
     in_lab6(
         "puts all in one line", "ledger",

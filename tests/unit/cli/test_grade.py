@@ -31,7 +31,7 @@ def test_personal_without_a_secret_is_refused(tmp_path: Path) -> None:
     run = grade("--personal", tmp_path)
 
     assert run.exit_code == 1
-    assert "by --secret-file or in P2PKIT_COURSE_SECRET" in run.stderr
+    assert "pass --secret-file FILE or set P2PKIT_COURSE_SECRET" in run.stderr
 
 
 @pytest.mark.parametrize(

@@ -74,15 +74,15 @@ def test_secret_may_come_from_a_file(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("arguments", "sentence"),
     [
-        (["release", *LABS, "--student", "ada"], "give the secret of the course first"),
+        (["release", *LABS, "--student", "ada"], "need the course secret"),
         (["verify", *LABS, "lab99"], "there is no lab 'lab99'"),
         (
             ["list", "--course", "nowhere"],
             "nowhere has no labs: there is no n",
         ),
         (["verify", "--course", "nowhere"], "Go where it is, or say --course FOLDER"),
-        (["release", *LABS, "--student", "ada"], "by --secret-file or in P2PKIT_C"),
-        (["release", *LABS, "--roster", "nowhere.csv"], "in P2PKIT_COURSE_SECRET"),
+        (["release", *LABS, "--student", "ada"], "--secret-file FILE or set P2PKIT"),
+        (["release", *LABS, "--roster", "nowhere.csv"], "set P2PKIT_COURSE_SECRET"),
     ],
 )
 def test_what_cannot_be_done_is_one_sentence(

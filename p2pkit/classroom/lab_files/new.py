@@ -1,0 +1,249 @@
+"""Write a small working lab for a teacher to start from."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Any
+
+from p2pkit.classroom.lab_files.release import (
+    BEGIN,
+    END,
+    HIDDEN,
+    SETUP_TAG,
+    SOLUTION,
+    Course,
+    Mark,
+    write,
+)
+from p2pkit.classroom.labs.lab import slugs
+from p2pkit.core import LabError
+from p2pkit.core.libraries import load
+
+NAME = re.compile(r"(lab\d+_)?[a-z][a-z0-9_]*")
+
+PACKAGE = '''\
+"""The lab as students and the grader import it."""
+
+from p2pkit.classroom.labs.check import checks_in
+from p2pkit.classroom.labs.lab import Lab, opening
+from p2pkit.classroom.labs.SLUG import checks
+from p2pkit.classroom.labs.SLUG.wire import Node, Query, Reply, draw
+
+__all__ = ["LAB", "Node", "Query", "Reply"]  # all that graded code may import
+
+LAB = Lab(
+    slug="SLUG",
+    title="How far is a key on a ring?",
+    draw=draw,
+    checks=checks_in(checks),
+    experiment=checks.own_run,
+    closed=(),  # modules that hold an answer, such as "p2pkit.protocols"
+)
+
+open = opening(__name__)
+'''
+
+WIRE = '''\
+"""What students are given: messages, settings, parameters and a base class."""
+
+from p2pkit.core import Message, MsgpackCodec, Settings
+from p2pkit.harness import ProtocolSpec
+
+
+class Query(Message, frozen=True):
+    """Ask a node how far a key is from it."""
+
+    key: int
+
+
+class Reply(Message, frozen=True):
+    """The answer to a query."""
+
+    steps: int
+
+
+class Config(Settings, frozen=True, kw_only=True):
+    """The settings of one node."""
+
+    size: int = 16  # positions on the ring
+    position: int = 0
+
+
+class Node:
+    """The base class of the exercise."""
+
+    def __init__(self, ctx, config):
+        self.ctx, self.config = ctx, config
+
+    def bootstrap(self, contacts):
+        """Receive the addresses of the neighbors."""
+
+
+class Parameters(Settings, frozen=True, kw_only=True):
+    """What differs from student to student."""
+
+    size: int
+
+
+def draw(rng):
+    """Draw the parameters of one student."""
+    return Parameters(size=rng.randint(16, 64))
+
+
+SPEC = ProtocolSpec(
+    codec=MsgpackCodec(Query, Reply),
+    config=Config,
+    verbs=(),  # methods that a check may call
+    messages=(Query, Reply),
+)
+'''
+
+CHECKS = '''\
+"""The checks. Students can read this file; the grader's sandbox cannot."""
+
+from p2pkit.classroom.labs.check import check
+from p2pkit.classroom.labs.SLUG.wire import SPEC, Config, Query, Reply
+from p2pkit.core.driver import seeded
+from p2pkit.harness import OneNode, Verdict, ask, empty_run, listed
+
+
+@check("1.1", "Distance wraps", points=50, kind="one peer", names=("clockwise",))
+def wraps(subject, case):
+    size = case["size"]
+    low, high = sorted(seeded(case.seed, "pair").sample(range(1, size), 2))
+    expected = [high - low, size - high + low]
+    pairs = [(low, high), (high, low)]
+    found = [subject.call("clockwise", *pair, size) for pair in pairs]
+    finding = ask(
+        f"the steps from {low} to {high} and back on a ring of {size}",  # the property
+        found == expected,
+        str(expected),
+        str(found),
+        "use the remainder operator",  # the hint
+    )
+    return Verdict((finding,), case.seed)
+
+
+@check(
+    "1.2",
+    "Responder answers a query",
+    points=50,
+    kind="one peer",
+    names=("Responder", "clockwise"),
+    needs=("1.1",),
+)
+def responds(subject, case):
+    size = case["size"]
+    config = Config(size=size, position=size - 2)
+    node = OneNode(subject.protocol("Responder", SPEC), config, 3, case.seed)
+    sent = node.hear(1, Query(3))
+    finding = ask(
+        "a query gets one reply, sent to the peer that asked",
+        [(one.to, one.message) for one in sent] == [(node.neighbors[1], Reply(5))],
+        "Reply(steps=5) to neighbor 1",
+        listed(sent, node),
+        "send with self.ctx.send(sender, ...)",
+    )
+    return Verdict((finding,), case.seed, node.last_events())
+
+
+def own_run(subject, case):
+    """Return the run that `lab.run()` shows; this lab has none."""
+    return empty_run()
+'''
+
+WRONG = """\
+says = "clockwise ignores the wrap-around."
+
+[loses]
+"1.1" = 50
+"1.2" = 50
+
+[[edits]]
+cell = "clockwise"
+old = "(key - start) % size"
+new = "abs(key - start)"
+"""
+
+CLOCKWISE = f'''\
+def clockwise(start, key, size):
+    """Return the steps from start to key on a ring with size positions."""
+    ### {BEGIN} {SOLUTION}
+    return (key - start) % size
+    ### {END} {SOLUTION}'''
+
+RESPONDER = f'''\
+class Responder(Node):
+    def receive(self, sender, message):
+        """Answer a query with the steps from self.config.position to its key."""
+        ### {BEGIN} {SOLUTION}
+        steps = clockwise(self.config.position, message.key, self.config.size)
+        self.ctx.send(sender, Reply(steps))
+        ### {END} {SOLUTION}'''
+
+
+def new_lab(course: Course, name: str) -> Path:
+    """Write a lab's source notebook, package and one wrong answer; return its folder.
+
+    A name without ``labN_`` gets the next free number. Raises `LabError` if the name is
+    invalid or taken.
+    """
+    match = NAME.fullmatch(name)
+    if match is None:
+        reason = (
+            f"cannot name a lab {name!r}: use lowercase letters, digits and "
+            "underscores, as in tides or lab12_tides"
+        )
+        raise LabError(reason)
+    taken = [*slugs(), *course.slugs]
+    numbers = [int(found[1]) for one in taken if (found := re.match(r"lab(\d+)", one))]
+    slug = name if match[1] else f"lab{max(numbers, default=0) + 1}_{name}"
+    folder = course.source_path(slug).parent
+    if slug in taken or folder.exists():
+        reason = f"the lab {slug} already exists: choose another name"
+        raise LabError(reason)
+    files = {
+        f"{slug}/__init__.py": PACKAGE, f"{slug}/wire.py": WIRE,
+        f"{slug}/checks.py": CHECKS, "wrong/no_wrap_around.toml": WRONG,
+    }  # fmt: skip
+    for relative, text in files.items():
+        (folder / relative).parent.mkdir(parents=True, exist_ok=True)
+        (folder / relative).write_text(text.replace("SLUG", slug), "utf-8")
+    write(_notebook(slug), course.source_path(slug))
+    return folder
+
+
+def _notebook(slug: str) -> Any:
+    v4 = load("nbformat.v4", "notebook")
+
+    def code(source: str, mark: Mark, *tags: str) -> Any:
+        metadata = {"nbgrader": mark.metadata(), "tags": list(tags)}
+        return v4.new_code_cell(source, metadata=metadata)
+
+    def check(check_id: str) -> Any:
+        hidden = f'lab.hidden("{check_id}", size=1000)'
+        lines = [f"### {BEGIN} {HIDDEN}", hidden, f"### {END} {HIDDEN}"]
+        name = f"check-{check_id.replace('.', '-')}"
+        mark = Mark(name, grade=True, locked=True, points=50)
+        return code("\n".join([f'lab.check("{check_id}")', *lines]), mark)
+
+    imports = (
+        f"from p2pkit.classroom.labs import {slug}\n"
+        f"from p2pkit.classroom.labs.{slug} import Node, Query, Reply"
+    )
+    opening = f'lab = {slug}.open(globals(), student="", ticket="generic")'
+    cells = [
+        v4.new_markdown_cell("# How far is a key on a ring?"),
+        code(imports, Mark("setup", locked=True), SETUP_TAG),
+        code(f"{opening}\nlab.parameters", Mark("open", locked=True), SETUP_TAG),
+        v4.new_markdown_cell("## 1. Distance\n\nCount the steps clockwise."),
+        code(CLOCKWISE, Mark("clockwise", solution=True)),
+        check("1.1"),
+        v4.new_markdown_cell("## 2. A node\n\nAnswer each `Query` with a `Reply`."),
+        code(RESPONDER, Mark("responder", solution=True)),
+        check("1.2"),
+        v4.new_code_cell("lab.grade()"),
+    ]
+    kernel = {"name": "python3", "display_name": "Python 3", "language": "python"}
+    return v4.new_notebook(cells=cells, metadata={"kernelspec": kernel})
