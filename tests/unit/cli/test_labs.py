@@ -78,9 +78,9 @@ def test_secret_may_come_from_a_file(tmp_path: Path) -> None:
         (["verify", *LABS, "lab99"], "there is no lab 'lab99'"),
         (
             ["list", "--course", "nowhere"],
-            "nowhere has no labs: there is no n",
+            "nowhere has no labs: nowhere/source is missing",
         ),
-        (["verify", "--course", "nowhere"], "Go where it is, or say --course FOLDER"),
+        (["verify", "--course", "nowhere"], "pass its labs folder with --course"),
         (["release", *LABS, "--student", "ada"], "--secret-file FILE or set P2PKIT"),
         (["release", *LABS, "--roster", "nowhere.csv"], "set P2PKIT_COURSE_SECRET"),
     ],
