@@ -105,7 +105,7 @@ class MsgpackCodec:
         try:
             self._decode(data)
         except (msgspec.MsgspecError, RecursionError, RemoteProtocolError) as error:
-            self._report(type(message).__name__, str(error))
+            self._report(type(message), str(error))
         return data
 
     def _unknown(self, name: str) -> str:
@@ -120,9 +120,11 @@ class MsgpackCodec:
             f"is MsgpackCodec({', '.join(names)})"
         )
 
-    def _report(self, name: str, error: str) -> None:
+    def _report(self, kind: type, error: str) -> None:
         problem, _, path = error.partition(" - at ")
-        field = name + re.sub(r"`key` in |[`$]|\[.*?\]", "", path)
+        if kind.__module__.startswith("p2pkit.") and ", got `" not in problem:
+            return  # attacks exceed the bounds of built-in messages on purpose
+        field = kind.__name__ + re.sub(r"`key` in |[`$]|\[.*?\]", "", path)
         if field not in self.reported:
             self.reported.add(field)
             reason = (
