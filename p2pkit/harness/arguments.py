@@ -28,6 +28,11 @@ def is_integer(value: Any) -> bool:
     return isinstance(value, Integral) and not isinstance(value, bool)
 
 
+def is_number(value: Any) -> bool:
+    """Return whether a value is a real number other than True and False."""
+    return isinstance(value, Real) and not isinstance(value, bool)
+
+
 def require_counts(**counts: Any) -> None:
     """Require integers of at least 1."""
     for name, one in counts.items():
@@ -37,7 +42,7 @@ def require_counts(**counts: Any) -> None:
 def require_positive(**numbers: Any) -> None:
     """Require finite numbers above 0."""
     for name, one in numbers.items():
-        is_right = isinstance(one, Real) and 0 < float(one) < inf
+        is_right = is_number(one) and 0 < one < inf
         require(is_right, f"{name} must be a finite number above 0", one)
 
 
@@ -84,7 +89,7 @@ def planned_steps(plan: Any, ends_s: float) -> tuple[Step, ...]:
     steps = tuple(plan)
     for step in steps:
         is_step = isinstance(step, Step) and isinstance(step.args, (tuple, list))
-        require(is_step and isinstance(step.at_s, Real), wanted, step)
+        require(is_step and is_number(step.at_s), wanted, step)
         if step.at_s > ends_s:  # it happens only if a property lets more time pass
             reason = f"the run is over at {ends_s:g} s, before {step!r}: raise lasts_s"
             warnings.warn(reason, stacklevel=3)

@@ -34,7 +34,7 @@ class WaitingClient:
     def __init__(
         self, trial: Trial, cluster: Cluster, node: int, client: Client, rng: Rng
     ) -> None:
-        script = client(rng)
+        script: Any = client(rng)
         if not isinstance(script, Generator):
             reason = (
                 f"the client returned {brief(script)}: it must be a generator function "

@@ -17,7 +17,6 @@ from contextlib import ExitStack
 from copy import copy
 from functools import partial
 from itertools import accumulate, count
-from numbers import Real
 from operator import attrgetter
 from time import monotonic
 from typing import Any, NamedTuple, Self, TypeVar
@@ -188,6 +187,7 @@ class Trial:
 
     def case(self, seed: int) -> Case:
         """Return the steps of a seed, except for the calls of generator clients."""
+        require(arguments.is_integer(seed), "a seed must be an integer", seed)
         rng = seeded(seed, "trial")
         steps = [*self.plan, *self.chaos.steps(rng, self.nodes, self.lasts_s)]
         at_s, verbs = rng.expovariate(self.rate_hz), sorted(self.calls)
@@ -429,7 +429,7 @@ class Trial:
         """
         __tracebackhide__ = True
         wanted = "odds must be a probability above 0 and at most 1, such as 0.8"
-        require(isinstance(odds, Real) and 0 < odds <= 1, wanted, odds)
+        require(arguments.is_number(odds) and 0 < odds <= 1, wanted, odds)
         enough = next(n for n in count(1) if odds == 1 or wilson(n, n)[0] >= odds)
         todo = arguments.seed_list(max(USUAL_SEEDS, enough) if seeds is None else seeds)
         done = list[_Summary]()
@@ -539,6 +539,6 @@ def zipf(keys: int, exponent: float = 1.0) -> Callable[[Rng], int]:
     True
     """
     arguments.require_counts(keys=keys)
-    require(isinstance(exponent, Real), "exponent must be a number", exponent)
+    require(arguments.is_number(exponent), "exponent must be a number", exponent)
     weights = list(accumulate(rank**-exponent for rank in range(1, keys + 1)))
     return lambda rng: bisect(weights, rng.random() * weights[-1])

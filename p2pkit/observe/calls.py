@@ -189,9 +189,10 @@ class History:
 
     def _put(self, call: Call) -> None:
         calls = self._calls
-        if len(calls) >= calls.limit:
+        calls[call.began_seq] = call
+        if len(calls) > calls.limit:
+            calls.popitem(last=False)
             self.incomplete = f"only its last {calls.limit:,} operations were kept"
-        calls.put(call.began_seq, call)
 
     def _on_end(self, call: Call, answer: Future[Any]) -> None:
         if call.began_seq in self._calls:
@@ -204,6 +205,8 @@ class History:
         return call._with_error(at_s, error, seq)
 
     def _stored(self, value: Any) -> Any:
+        if value is None or type(value) is int:  # the most frequent, by far
+            return value
         if isinstance(value, (bytes, str)) and len(value) > MAX_SHOWN:
             if self._long_bytes + len(value) > MAX_LONG_BYTES:
                 self.incomplete = f"its values exceed {MAX_LONG_BYTES >> 20} MiB"

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable
 from dataclasses import replace
+from functools import partial
 from math import inf
 from numbers import Real
 from typing import Any
@@ -122,17 +123,17 @@ def last_write(register: Register | None = None, key: Key = whole) -> Claim:
 def _read_back(run: Any, register: Register) -> bool:
     """Read each written key from every live node; return whether all were read."""
     cut = {register.write: -1, register.cas: -2}
-    written = (one.args[: cut[one.verb]] for one in run.history if one.verb in cut)
-    keys = list({frozen(args): args for args in written}.values())
+    written = [one.args[: cut[one.verb]] for one in run.history if one.verb in cut]
+    keys = list({args and frozen(args): args for args in written}.values())
     nodes = [number for number, one in enumerate(run) if one.state == "alive"]
     reads = [(node, register.read, args) for args in keys for node in nodes]
     try:
         results = run.call_many(reads, return_errors=True)
     except RequestTimeout:
         return False
-    pairs = zip(reads, results, strict=True)
-    read = {frozen(call[2]) for call, one in pairs if not isinstance(one, Exception)}
-    return len(read) == len(keys)
+    answered = [not isinstance(one, Exception) for one in results]
+    each = len(nodes)
+    return all(any(answered[at * each : (at + 1) * each]) for at in range(len(keys)))
 
 
 def read_your_writes(
@@ -146,7 +147,7 @@ def read_your_writes(
     known = _register("read_your_writes", register, key, client)
     return _each_key(
         "clients read their own writes",
-        lambda calls: known.stale_reads(calls, client, known.write),
+        lambda calls: known.stale_reads(calls, partial(_key_of, client), known.write),
         key,
         known,
         "No client read successfully after an acknowledged write of its own.",
@@ -163,7 +164,7 @@ def monotonic_reads(
     known = _register("monotonic_reads", register, key, client)
     return _each_key(
         "reads are monotonic",
-        lambda calls: known.stale_reads(calls, client, known.read),
+        lambda calls: known.stale_reads(calls, partial(_key_of, client), known.read),
         key,
         known,
         "No client made two successful reads in a row.",
@@ -179,7 +180,10 @@ def _each_key(name: str, check: Check, key: Key, model: Single, untested: str) -
         if gap := getattr(run.history, "incomplete", ""):
             detail = f"The history is incomplete: {gap}. Use a shorter run."
             return Verdict(name, 0, 0, detail, evidence)
-        parts = _by_key(calls, key, model)
+        try:
+            parts = _by_key(calls, key, model)
+        except Undecided as error:
+            return Verdict(name, 0, 0, str(error), evidence)
         witnesses, undecided, is_tested = [], [], False
         for part in parts:
             try:
@@ -216,11 +220,19 @@ def _by_key(calls: list[Call], key: Key, model: Single) -> list[list[Call]]:
         if isinstance(model, Register) and call.verb not in model[1:4]:
             for part in (shared, *parts.values()):
                 part.append(call)
-        elif (name := frozen(key(call))) in parts:
+        elif (name := _key_of(key, call)) in parts:
             parts[name].append(call)
         else:
             parts[name] = [*shared, call]
     return list(parts.values())
+
+
+def _key_of(key: Key, call: Call) -> Hashable:
+    try:
+        return frozen(key(call))
+    except (LookupError, AttributeError, TypeError) as error:
+        reason = f"The key or client function raised {error!r} for {call.said()}."
+        raise Undecided(reason) from error
 
 
 def _about(model: Single, claim: Claim) -> Claim:
@@ -300,9 +312,9 @@ def budget(
     call_s : float
         Maximum latency of a successful call.
     """
-    limits = messages, payload_bytes, call_s
+    limits: tuple[Any, ...] = messages, payload_bytes, call_s
     for limit in limits:
-        is_limit = isinstance(limit, Real) and limit >= 0
+        is_limit = isinstance(limit, Real) and float(limit) >= 0
         _require(is_limit, "the limits of a budget are numbers of at least 0", limit)
     if min(limits) == inf:
         reason = "a budget without limits cannot fail: give one, such as messages=10"

@@ -10,7 +10,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from math import inf
+from operator import attrgetter
 from typing import Any, NamedTuple
+
+import msgspec
 
 from p2pkit.observe.calls import Call
 
@@ -30,7 +33,7 @@ class Undecided(Exception):  # not an error: the verdict is inconclusive
     """A checker can neither confirm nor refute its property; the message says why."""
 
 
-class Interval(NamedTuple):
+class Interval(msgspec.Struct, frozen=True):
     """When a call may have taken effect; `a` precedes `b` if ``a.end < b.begin``."""
 
     begin: Instant
@@ -57,7 +60,7 @@ def intervals(calls: Iterable[Call]) -> list[Interval]:
         else:
             end = begin if ended_s == began_s else (ended_s, inf)
         found.append(Interval(begin, end, call))
-    found.sort(key=lambda one: one.begin)
+    found.sort(key=attrgetter("begin"))
     return found
 
 
@@ -137,12 +140,12 @@ class _Order:
         while left:
             at = (left & -left).bit_length() - 1
             left &= left - 1
-            (begin, end, _), apply, is_read, _ = actions[at]
-            if begin > deadline:
+            interval, apply, is_read, _ = actions[at]
+            if interval.begin > deadline:
                 break
-            deadline = min(deadline, end)
+            deadline = min(deadline, interval.end)
             if not is_read:
-                ready.append((end, at))
+                ready.append((interval.end, at))
             elif after := apply(state):  # a read that fits gains nothing by waiting
                 yield done | 1 << at, *after
                 return

@@ -19,6 +19,7 @@ from math import inf
 from operator import attrgetter
 from typing import Any, NamedTuple, Protocol
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from p2pkit.observe.calls import Call, shown
@@ -109,17 +110,17 @@ class Model(NamedTuple):
 
     def _step(self, state: Any, call: Call) -> tuple[bool, Any]:
         # The search returns to this state, and `step` may change it in place.
-        found = self.step(copied(state), call)
+        found: Any = self.step(copied(state), call)
         if not isinstance(found, (tuple, list)) or len(found) != 2:
             reason = (
                 f"The step function of a Model returned {shown(found)} for "
                 f"{call.said()}: return (whether the result is possible, next state)."
             )
             raise Undecided(reason)
-        return found
+        return found[0], found[1]
 
 
-class _Access(NamedTuple):
+class _Access(Struct, frozen=True):
     """A call of a register, with its values as keys."""
 
     begin: Any
@@ -208,29 +209,34 @@ class Register(NamedTuple):
         known = [_Access((-inf, 0), (-inf, 0), start, "write", frozen(self.first))]
         others = []
         ignored = [self.ignore] if isinstance(self.ignore, str) else self.ignore
-        for begin, end, call in intervals(calls):
-            if call.verb == self.read:
-                if call.outcome == "ok":
-                    known.append(_Access(begin, end, call, "read", frozen(call.result)))
-            elif call.verb in (self.write, self.cas):
-                kind = "write" if call.verb == self.write else "cas"
-                _require_form(call, kind)
-                known.append(_Access(begin, end, call, kind, frozen(call.args[-1])))
-            elif call.verb not in ignored:
-                others.append(_Access(begin, end, call, "other", _ANY_STATE))
+        read, write, cas = self.read, self.write, self.cas
+        for one in intervals(calls):
+            call, verb = one.call, one.call.verb
+            if verb == read:
+                if call.outcome != "ok":
+                    continue
+                kind, value = "read", call.result
+            elif verb == write and call.args:
+                kind, value = "write", call.args[-1]
+            elif verb == cas and len(call.args) > 1 and _swapped(call) != "?":
+                kind, value = "cas", call.args[-1]
+            elif verb in (write, cas):
+                raise _malformed(call)
+            else:
+                if verb not in ignored:
+                    others.append(
+                        _Access(one.begin, one.end, call, "other", _ANY_STATE)
+                    )
+                continue
+            known.append(_Access(one.begin, one.end, call, kind, frozen(value)))
         return known, others
 
 
-def _require_form(call: Call, kind: str) -> None:
-    is_cas = kind == "cas"
-    if len(call.args) <= is_cas or (
-        is_cas and _swapped(call) not in (True, False, None)
-    ):
-        reason = (
-            f"A Register cannot interpret {call.said()}: it expects write(value), and "
-            "cas(old, new) that returns True, False or None. Write a Model instead."
-        )
-        raise Undecided(reason)
+def _malformed(call: Call) -> Undecided:
+    return Undecided(
+        f"A Register cannot interpret {call.said()}: it expects write(value), and "
+        "cas(old, new) that returns True, False or None. Write a Model instead."
+    )
 
 
 def _swapped(call: Call) -> Any:
@@ -262,7 +268,7 @@ def _search(accesses: list[_Access]) -> list[Call]:
         )
         actions.append(
             Action(
-                Interval(*one[:3]),
+                Interval(one.begin, one.end, one.call),
                 partial(_apply, one, old),
                 is_read and "other" not in kinds,
                 (one.kind, old, one.value),
@@ -322,43 +328,47 @@ def _overlapping_zones(accesses: list[_Access]) -> list[Call]:
 class _Sources:
     """The calls that may have written each value."""
 
-    def __init__(self, accesses: list[_Access]) -> None:
-        # By value: invocations in order, and for each the latest completion so far
+    def __init__(self, writes: list[_Access]) -> None:
+        # By value: its writes in order, and for each the latest completion so far
         self._writes: dict[Hashable, tuple[list[_Access], list[Any]]] = {}
-        for one in accesses:
-            if one.kind == "read" or (
-                one.kind == "cas" and _swapped(one.call) is False
-            ):
-                continue
-            writes, ends = self._writes.setdefault(one.value, ([], []))
-            writes.append(one)
-            ends.append(max(one.end, ends[-1]) if ends else one.end)
+        for one in writes:
+            if known := self._writes.get(one.value):
+                known[0].append(one)
+                known[1].append(max(one.end, known[1][-1]))
+            else:
+                self._writes[one.value] = [one], [one.end]
+        self._unmodeled = (_ANY_STATE,) if _ANY_STATE in self._writes else ()
 
     def of(self, read: _Access) -> tuple[_Access | None, Any]:
         """Return a read's earliest possible source, and the latest end of any."""
         first, last_end = None, (-inf, -inf)
-        for value in read.value, _ANY_STATE:
-            if value in self._writes:
-                writes, ends = self._writes[value]
-                if count := bisect_right(writes, read.end, key=_begin_of):
-                    last_end = max(last_end, ends[count - 1])
-                    if first is None or writes[0].begin < first.begin:
-                        first = writes[0]
+        for value in read.value, *self._unmodeled:
+            known = self._writes.get(value)
+            if known and (count := bisect_right(known[0], read.end, key=_begin_of)):
+                earliest, end = known[0][0], known[1][count - 1]
+                if end > last_end:
+                    last_end = end
+                if first is None or earliest.begin < first.begin:
+                    first = earliest
         return first, last_end
 
 
 def _stale(
     accesses: list[_Access], client: Key, by_reading: bool
 ) -> tuple[list[Call], bool]:
-    accesses = sorted(accesses, key=_begin_of)
-    sources, reads = _Sources(accesses), [x for x in accesses if x.kind == "read"]
-    acknowledged = (
-        one
-        for one in accesses[1:]
-        if (one.kind == "write" and one.call.outcome == "ok")
-        or (one.kind == "cas" and _swapped(one.call))
-    )
-    lessons = deque(sorted(reads if by_reading else acknowledged, key=_end_of))
+    reads, writes, acknowledged = list[_Access](), list[_Access](), list[_Access]()
+    for one in sorted(accesses, key=_begin_of):
+        if one.kind == "read":
+            reads.append(one)
+            continue
+        swapped = _swapped(one.call) if one.kind == "cas" else None
+        if swapped is not False:
+            writes.append(one)
+        if swapped or (one.kind == "write" and one.call.outcome == "ok"):
+            acknowledged.append(one)
+    sources = _Sources(writes)
+    # No client made the first write, which stands for the initial value.
+    lessons = deque(sorted(reads if by_reading else acknowledged[1:], key=_end_of))
     # By client: the newest write that it knows of, and the call that showed it
     newest: dict[Hashable, tuple[_Access, _Access]] = {}
     is_tested = False
@@ -366,10 +376,10 @@ def _stale(
         while lessons and lessons[0].end < read.begin:
             lesson = lessons.popleft()
             write = sources.of(lesson)[0] if by_reading else lesson
-            who = frozen(client(lesson.call))
+            who = client(lesson.call)
             if write and (who not in newest or newest[who][0].begin < write.begin):
                 newest[who] = write, lesson
-        if known := newest.get(frozen(client(read.call))):
+        if known := newest.get(client(read.call)):
             is_tested = True
             older, last_end = sources.of(read)
             if last_end < known[0].begin:

@@ -81,11 +81,10 @@ def _frozen_object(value: Any) -> Hashable:
     kind: Any = type(value)
     if isinstance(value, (bytearray, memoryview)):
         return bytes(value)
-    if kind.__eq__ is object.__eq__ and not (
-        callable(value) or isinstance(value, Enum)
-    ):
-        state = value.__getstate__()
-        return kind, frozen(state)
+    has_attributes = hasattr(value, "__dict__") or hasattr(kind, "__slots__")
+    is_singleton = callable(value) or isinstance(value, Enum)
+    if kind.__eq__ is object.__eq__ and has_attributes and not is_singleton:
+        return kind, frozen(value.__getstate__())
     with suppress(TypeError):
         hash(value)
         return value  # type: ignore[no-any-return]

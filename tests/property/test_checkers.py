@@ -182,6 +182,7 @@ CHECKERS = {
 @pytest.mark.parametrize(
     "size", [1000, pytest.param(10_000, marks=pytest.mark.thorough)]
 )
+@pytest.mark.timeout(300)
 def test_checkers_agree_with_brute_force(size):
     outcomes = Counter()
     for seed in range(size):

@@ -315,6 +315,18 @@ def test_a_model_that_returns_no_pair_accuses_no_protocol():
     assert "step function of a Model returned True" in played.undecided[0].detail
 
 
+def test_a_key_that_a_call_lacks_accuses_no_protocol():
+    played = trial(claims=linearizable(key=lambda call: call.args[0])).play(0)
+
+    assert "key or client function raised IndexError" in played.undecided[0].detail
+
+
+def test_nodes_do_not_agree_on_values_that_cannot_be_compared():
+    claim = converges(lambda node: (one for one in [node.read()]))
+
+    assert trial(claims=claim, nodes=2).play(0).wrong
+
+
 def yields_a_number(rng):
     yield 5
 
