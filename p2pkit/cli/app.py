@@ -348,21 +348,22 @@ def try_seeds(
     file: Annotated[
         Path, typer.Argument(help="A file that defines trials, or a protocol's name.")
     ],
-    seeds: Annotated[int, typer.Option(min=1, help="How many to try.")] = 100,
+    seeds: Annotated[int, typer.Option(min=1, help="Number of seeds to run.")] = 100,
     only: Annotated[
-        str | None, typer.Option(metavar="NAME", help="One of its trials.")
+        str | None, typer.Option(metavar="NAME", help="Run only this trial.")
     ] = None,
     again: Annotated[
         Path | None,
-        typer.Option(metavar="PAGE", help="Have the run of this page again."),
+        typer.Option(metavar="PAGE", help="Replay the run of this report."),
     ] = None,
     twice: Annotated[
-        bool, typer.Option("--twice", help="Only tell whether a seed decides all.")
+        bool, typer.Option("--twice", help="Only check that runs are deterministic.")
     ] = False,
 ) -> None:
-    """Try a protocol under many seeds, and cut short what breaks it.
+    """Test a protocol in deterministic simulation, with injected faults.
 
-    What failed is written as a page beside you, with all that happened.
+    A failing run is shrunk and saved as an HTML report in the current folder. The exit
+    status is 0 only if every seed holds, and 1 if one fails or is inconclusive.
     """
     from p2pkit.cli import trials
 

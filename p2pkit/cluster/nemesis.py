@@ -161,7 +161,7 @@ class Step(msgspec.Struct, frozen=True):
     def require(self, run: Run) -> None:
         """Raise `ClusterError` if this step is invalid for a run."""
         if self.do != "call" and self.do not in FAULTS:
-            reason = f"nobody can {self.do!r}: say call, {', '.join(FAULTS)}"
+            reason = f"unknown action {self.do!r}: use call, {', '.join(FAULTS)}"
             raise ClusterError(reason)
         try:
             _require_seconds(self.at_s, self.lasts_s)

@@ -148,7 +148,7 @@ class Population:
     ) -> Any:
         """Call a public method of a node; arguments and result pass by value."""
         call, copy = getattr(self._protocol(name), verb), self._copy
-        value = self._guarded(name, call, copy(args), kwargs and copy(kwargs))
+        value = self._guarded(name, call, args and copy(args), kwargs and copy(kwargs))
         if not isinstance(value, Operation):
             return copy(tuple(value) if hasattr(value, "__next__") else value)
         if value.done and value.error is None:

@@ -30,6 +30,7 @@ from p2pkit.harness.subject import Examined, StudentError
 from p2pkit.harness.verdict import Finding
 from p2pkit.net import Network
 from p2pkit.observe.frames import Flight, pair
+from p2pkit.observe.values import copied
 from p2pkit.sim import Simulation
 from p2pkit.sim.simulation import BREATH
 
@@ -141,14 +142,15 @@ class Run:
         return tuple(text for _, text in told[-LAST_EVENTS:])
 
     def _ask(self, number: int, act: Act, args: tuple[Any, ...]) -> None:
-        value = self.ask(act.node, act.verb, *args)
+        value = self.ask(act.node, act.verb, *copied(args))
         if isinstance(value, Operation):
             value.then(lambda ended: self._keep(number, ended))
         else:
-            self.results[number] = value
+            is_iterator = hasattr(value, "__next__")
+            self.results[number] = copied(tuple(value) if is_iterator else value)
 
     def _keep(self, number: int, ended: Operation[Any]) -> None:
-        self.results[number] = ended.error or ended.result
+        self.results[number] = ended.error or copied(ended.result)
 
 
 def empty_run() -> Run:
@@ -370,7 +372,7 @@ class Stage:
                 raise LabError(reason)
         for fate in scenario.fates:
             if fate.what not in FATES:
-                reason = f"nobody can {fate.what!r} a node: say {', '.join(FATES)}"
+                reason = f"unknown fault {fate.what!r}: use {', '.join(FATES)}"
                 raise LabError(reason)
         for act in scenario.acts:
             kind = scenario.others.get(act.node, self.protocol)

@@ -347,7 +347,7 @@ class Rate:
     def __str__(self) -> str:
         low, _ = wilson(self.successes, self.trials) if self.trials else (0.0, 1.0)
         said = f"{self.successes} of {self.trials} runs"
-        return f"{said}, at least {low:.0%} of all there could be (95 % sure)"
+        return f"{said}, a probability of at least {low:.0%} (95% confidence)"
 
 
 def needed_of(planned: int, odds: float, confidence: float = 0.95) -> int:

@@ -330,7 +330,7 @@ def test_a_restarted_node_keeps_its_key_and_repeats_no_nonce():
         ({"acts": (Act(1.0, 3, "read"),)}, "no node 3 for Act"),
         ({"acts": (Act(1.0, 0, "raed"),)}, "no verb 'raed'; it has .*read"),
         ({"fates": (Fate(1.0, 7, "kill"),)}, "no node 7 for Fate"),
-        ({"fates": (Fate(1.0, 0, "burn"),)}, "nobody can 'burn'"),
+        ({"fates": (Fate(1.0, 0, "burn"),)}, "unknown fault 'burn'"),
         ({"cuts": (Cut(1.0, 2.0, ((0,), (4,))),)}, "no node 4 for Cut"),
         ({"links": [(0, 5)]}, "no node 5 for the link"),
     ],

@@ -20,6 +20,7 @@ from p2pkit.core import (
     Protocol,
 )
 from p2pkit.harness import (
+    Act,
     Broken,
     Call,
     Chaos,
@@ -27,6 +28,7 @@ from p2pkit.harness import (
     Inconclusive,
     Model,
     Register,
+    Scenario,
     Step,
     Trial,
     budget,
@@ -34,6 +36,7 @@ from p2pkit.harness import (
     evidence,
     last_write,
     linearizable,
+    play,
     read_your_writes,
     zipf,
 )
@@ -131,6 +134,18 @@ def test_arguments_and_results_pass_by_value(carrier):
         ]  # fmt: skip
         with pytest.raises(ClusterError):
             node.lock()
+
+
+def test_the_results_of_a_scenario_pass_by_value():
+    mine = [1]
+    acts = (
+        Act(0.1, 0, "write", (mine,)), Act(0.2, 0, "read"),
+        Act(0.3, 0, "append_later", (2,)), Act(0.4, 0, "append_later", (3,)),
+    )  # fmt: skip
+
+    results = play(Keeps, Scenario(1, 1, Keeps.Config(), acts=acts)).results
+
+    assert (mine, results[1], results[2]) == ([1], [1], [1, 2])
 
 
 class Mute(Local):

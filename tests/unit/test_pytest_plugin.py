@@ -59,3 +59,30 @@ def test_a_file_of_somebody_else_is_tested(pytester, monkeypatch):
     monkeypatch.setattr("sys.argv", split(again))
     with pytest.raises(SystemExit, match="1"):
         main()
+
+
+def test_an_inconclusive_trial_and_zero_seeds_do_not_pass(pytester):
+    pytester.makepyfile(
+        test_undecided=FILE.partition("trial = ")[0]
+        + """
+from p2pkit.observe.verdict import Verdict
+
+def test_trial():
+    claim = lambda run: Verdict("decided", 0, 0)
+    Trial(Teller, {"tell": lambda rng: 1}, [claim], nodes=2, lasts_s=0.2).check(2)
+""",
+        test_none="import pytest\n@pytest.mark.seeds(0)\ndef test(cluster_seed): pass",
+    )
+
+    options = (
+        "--evidence=pages",
+        "--junitxml=out.xml",
+        "--continue-on-collection-errors",
+    )
+    result = pytester.runpytest_inprocess(*options, "-Wignore")
+
+    result.assert_outcomes(failed=1, errors=1)
+    result.stdout.fnmatch_lines(["*2 of 2 seeds are inconclusive (operations: * ok*"])
+    [page] = (pytester.path / "pages").iterdir()
+    assert "<h1>Inconclusive: decided</h1>" in page.read_text()
+    assert 'value="inconclusive"' in (pytester.path / "out.xml").read_text()
