@@ -8,14 +8,13 @@ import re
 from pathlib import Path
 
 import pytest
+from IPython.core.inputtransformer2 import TransformerManager
 
 from p2pkit.classroom import listing
 from tests.notebooks.lectures import LECTURES, ROOT, cells, is_check, read, solutions
 
 ENDING = ["Summary", "What this leaves out", "Exercises", "Where to go next", "Sources"]
 PREDICT_LINE = "# Predict: run this cell, then enter your guess."
-TOUR = "00_start_here"
-"""Takes five minutes, so one prediction and one exercise are enough."""
 MAX_BYTES = 1_000_000
 MAX_CELL_LINES = 45
 
@@ -36,7 +35,7 @@ def calling(lecture: Path, name: str) -> list:
 
 
 def syntax(cell) -> ast.Module:
-    return ast.parse(re.sub(r"(?m)^[%!].*", "", cell.source))
+    return ast.parse(TransformerManager().transform_cell(cell.source))
 
 
 def test_opening_has_subject_question_goals_prerequisites_and_time(lecture):
@@ -81,7 +80,7 @@ def test_predictions_are_widgets_with_collapsed_source(lecture):
         if one.metadata.get("jupyter", {}).get("source_hidden") and not is_check(one)
     ]
 
-    assert (1 if lecture.stem == TOUR else 3) <= len(predictions) <= 5
+    assert 3 <= len(predictions) <= 5
     assert "**Predict.**" not in prose(lecture)
     for cell in predictions:
         assert cell in hidden
@@ -99,11 +98,10 @@ def test_an_experiment_has_sliders(lecture):
 def test_exercises_have_folded_solutions_with_checked_code(lecture):
     exercises = re.findall(r"(?m)^\*\*Exercise \d\.\*\*", prose(lecture))
     found = solutions(lecture)
-    is_tour = lecture.stem == TOUR
 
-    assert (1 if is_tour else 3) <= len(exercises) <= 4
+    assert 3 <= len(exercises) <= 4
     assert len(found) == len(exercises)
-    assert sum("assert " in one for one in found) >= (1 if is_tour else 2)
+    assert sum("assert " in one for one in found) >= 2
 
 
 def test_checks_can_be_removed(lecture):

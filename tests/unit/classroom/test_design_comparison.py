@@ -1,0 +1,27 @@
+"""The workload of the last lecture counts what the protocols are known to send."""
+
+import pytest
+
+from p2pkit.classroom.design_comparison import PROTOCOLS, compare, workload
+from p2pkit.core import LocalProtocolError
+
+
+def test_every_design_finds_a_popular_file():
+    rows = compare(PROTOCOLS, [1], nodes=12, copies=6, queries=3)
+
+    assert list(rows["design"]) == list(PROTOCOLS)
+    assert (rows["found"] == 1).all()
+
+
+def test_a_dht_search_is_k_requests_and_their_replies():
+    assert workload("DHT", 1, nodes=12, queries=3)["messages"] == 16
+
+
+def test_the_index_handles_every_message_and_fails_with_its_server():
+    assert workload("index", 1, nodes=12)["busiest"] == 1
+    assert workload("index", 1, nodes=12, crash_founder=True)["found"] == 0
+
+
+def test_an_unknown_design_is_refused():
+    with pytest.raises(LocalProtocolError, match="choose from index, DHT"):
+        workload("dht", 1)
