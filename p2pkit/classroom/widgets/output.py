@@ -38,6 +38,9 @@ def display(
     bundle = {"text/plain": text, "text/html": html}
     shell = notebook()
     if shell is not None and has_front_end(shell):
+        # By this mark the server extension shows the HTML once the kernel is gone.
+        mark = f'class="p2pkit-still" data-view="widget" data-process="{os.getpid()}"'
+        bundle["text/html"] = f"<div {mark}>{html}</div>"
         bundle = {**live()._repr_mimebundle_(), **bundle}
     load("IPython.display", "notebook").display(bundle, raw=True)
 

@@ -72,7 +72,7 @@ class Predict:
         output.display(repr(self), self.static_html, self.site_html, self.widget)
 
     def widget(self) -> Any:
-        """Return the live form. The answer reaches the browser only after a guess."""
+        """Return the live form."""
         widgets = load("ipywidgets", "notebook")
         button = widgets.Button(description="Reveal", button_style="primary")
         if self.choices:
@@ -82,7 +82,7 @@ class Predict:
             controls = [field, button]
         else:
             field = widgets.Text(placeholder="your guess", layout={"width": "10em"})
-            field.on_msg(lambda _, sent, __: sent == {"event": "submit"} and reveal())
+            field.on_msg(lambda *_: button.click())  # its only message is Enter
             controls = [widgets.HBox([field, widgets.Label(self.unit), button])]
         below = output.prose()
 
@@ -96,7 +96,12 @@ class Predict:
             else:
                 below.value = "<p>Enter a number first, such as 12 or 0.5.</p>"
 
+        def catch_up(_: object) -> None:
+            if button.disabled:  # the click has overtaken the last keystrokes
+                reveal()
+
         button.on_click(reveal)
+        field.observe(catch_up, "value")
         return output.column("predict", [output.prose(self._asked()), *controls, below])
 
     def static_html(self) -> str:
