@@ -153,6 +153,7 @@ browser: env
 	$(BIN)/pytest tests/browser
 
 docs: $(VENV)/.docs
+	$(BIN)/python -m docs.book.execute
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict
 
 bench: $(VENV)/.bench

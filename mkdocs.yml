@@ -1,16 +1,37 @@
+# `make docs` builds the site. docs/book/hooks.py adds the lectures, the labs, the gallery
+# and the reference, as plain Markdown: no notebook plugin is needed.
 site_name: p2pkit
-site_description: Read, run, watch, break and mend peer-to-peer protocols.
-docs_dir: docs
-site_dir: site
-exclude_docs: pictures.py
+site_description: A teaching toolkit and test harness for peer-to-peer protocols.
 strict: true
+use_directory_urls: false     # so that the site also opens from a folder
+exclude_docs: |
+  *.py
+  __pycache__/
+hooks: [docs/book/hooks.py]
+extra_css: [assets/book.css]
+extra_javascript: [assets/book.js]
+validation:
+  omitted_files: warn
+  unrecognized_links: warn
+  anchors: warn
 
 theme:
   name: material
-  font: false            # asks nobody: the reader's own fonts
+  font: false                 # no request to another host
+  icon:
+    logo: material/graph-outline
   features:
-    - navigation.sections
     - content.code.copy
+    - navigation.footer
+    - navigation.tabs
+    - search.highlight
+  palette:
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+      toggle: {icon: material/weather-night, name: Switch to the dark theme}
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+      toggle: {icon: material/weather-sunny, name: Switch to the light theme}
 
 plugins:
   - search
@@ -21,57 +42,77 @@ plugins:
           options:
             docstring_style: numpy
             docstring_options:
-              warn_unknown_params: false    # of structs it sees no signature
+              warn_unknown_params: false    # it sees no signature for msgspec structs
+            filters: ["!^_"]
             heading_level: 3
             members_order: source
+            show_if_no_docstring: true
             show_root_heading: true
             show_root_full_path: false
             show_source: false
-            show_symbol_type_heading: true
 
 markdown_extensions:
-  - admonition
+  - md_in_html
   - pymdownx.highlight
   - pymdownx.superfences
+  - toc: {permalink: true, toc_depth: 3}
 
 nav:
-  - Home: index.md
-  - Your first protocol: first_protocol.md
-  - Test your protocol: testing.md
-  - Describe and package it: own_package.md
-  - Learning:
-      - Lectures: lectures.md
-      - Labs for students: students.md
-      - Glossary: glossary.md
-  - Using:
-      - Topologies and churn traces: inputs.md
-      - Views: views.md
-      - Packets: packets.md
+  - Start:
+      - p2pkit: index.md
+      - Installation: install.md
+      - Gallery: gallery.md
+      - Your first protocol: first_protocol.md
+      - Test your protocol: testing.md
+  - Course:
+      - Overview: lectures.md
+  - Labs:
+      - Working in a lab: students.md
+  - Teaching:
+      - Syllabus: syllabus.md
+      - Releasing labs: teachers.md
+      - Grading: grading.md
+      - Writing a lab: writing_labs.md
+  - How-to:
+      - The live view: views.md
+      - Fault injection: faults.md
+      - Packet capture: packets.md
       - Attacks: attacks.md
-      - Routers and relays: routers.md
+      - NAT traversal: routers.md
+      - Topologies and churn traces: inputs.md
+      - Package your protocol: own_package.md
+      - Containers: containers.md
       - Many machines: machines.md
       - Large clusters: scale.md
-      - Reference:
-          - reference/index.md
-          - Cluster: reference/cluster.md
-          - Protocols: reference/protocols.md
-          - Seeing and checking: reference/observe.md
-          - Faults and attacks: reference/faults.md
-          - Harness: reference/harness.md
-      - Stability: stability.md
-  - Systems:
+  - Protocols:
+      - Kademlia: kademlia.md
       - Chord: chord.md
-      - Swarm: swarm.md
+      - Gossip and membership: gossip.md
+      - Flooding and random walks: search.md
+      - BitTorrent: swarm.md
       - IPFS: ipfs.md
-      - Stores: storage.md
-      - Streams and updates: delivery.md
+      - Replicated storage: storage.md
+      - Streaming and updates: delivery.md
       - Volunteer computing: volunteers.md
       - Bitcoin: bitcoin.md
-  - Teaching:
-      - Labs for teachers: teachers.md
-      - Writing a lab: writing_labs.md
-      - Grading: grading.md
-  - How it is built:
+  - Reference:
+      - reference/index.md
+      - reference/commands.md
+      - reference/cluster.md
+      - reference/core.md
+      - reference/protocols.md
+      - reference/observe.md
+      - reference/view.md
+      - reference/faults.md
+      - reference/harness.md
+      - reference/classroom.md
+      - reference/labs.md
+      - Glossary: glossary.md
+      - Stability: stability.md
+      - Changelog: changelog.md
+  - Internals:
       - Architecture: architecture.md
       - Processes: processes.md
-      - Captures: captures.md
+      - How captures work: captures.md
+      - Contributing: contributing.md
+      - Security: security.md

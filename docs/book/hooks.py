@@ -1,0 +1,105 @@
+"""mkdocs hooks that add the lectures, the labs, the gallery and the reference."""
+
+from __future__ import annotations
+
+import json
+import sys
+from pathlib import Path
+from typing import Any
+
+from mkdocs.exceptions import PluginError
+from mkdocs.structure.files import File, Files
+
+sys.path.insert(0, str(Path(__file__).parents[2]))
+
+from docs.book import BUILT, ROOT, reference
+from docs.book.notebooks import Page
+from p2pkit.classroom.course import PARTS, numbered, relinked
+from p2pkit.protocols import PROTOCOLS, describe
+
+LECTURES = list(numbered(ROOT / "notebooks"))
+LABS = sorted(
+    (path.stem for path in ROOT.glob("labs/lab*.ipynb")),
+    key=lambda name: int(name[3:].partition("_")[0]),
+)
+MOVED = {
+    **{f"notebooks/{name}.ipynb": f"docs/course/{name}.md" for name in LECTURES},
+    **{f"labs/{name}.ipynb": f"docs/labs/{name}.md" for name in LABS},
+    "labs/README.md": "docs/students.md",
+    "docker/README.md": "docs/containers.md",
+    "CHANGELOG.md": "docs/changelog.md",
+    "CONTRIBUTING.md": "docs/contributing.md",
+    "SECURITY.md": "docs/security.md",
+}
+"""Files of the repository, and where they would stand in docs/ as pages."""
+
+_notebooks: dict[str, Page] = {}
+
+
+def on_config(config: Any) -> None:
+    """Put the lectures and the labs into the navigation, after their overviews."""
+    sections = {key: value for entry in config.nav for key, value in entry.items()}
+    for number, (part, names) in enumerate(PARTS.items(), start=1):
+        pages = [{_label(name): f"course/{name}.md"} for name in names]
+        sections["Course"].append({f"{number}. {part}": pages})
+    sections["Labs"] += [f"labs/{name}.md" for name in LABS]
+
+
+def on_files(files: Files, config: Any) -> None:
+    """Add the generated pages, and point links between repository files at them."""
+
+    def add(path: str, content: str | bytes) -> None:
+        if old := files.get_file_from_path(path):
+            files.remove(old)
+        files.append(File.generated(config, path, content=content))
+
+    texts = {
+        one.src_uri: relinked(one.content_string, *[f"docs/{one.src_uri}"] * 2, MOVED)
+        for one in files.documentation_pages()
+    }
+    for old, new in MOVED.items():
+        path = new.removeprefix("docs/")
+        if old.endswith(".ipynb"):
+            page = _notebooks[path] = Page.of(_read(old))
+            texts[path] = relinked(page.markdown, old, new, MOVED)
+            for name, data in page.pictures.items():
+                add(f"{Path(path).parent}/{name}", data)
+        elif path not in texts:
+            texts[path] = relinked((ROOT / old).read_text("utf-8"), old, new, MOVED)
+    texts["gallery.md"] += "".join(map(_exhibit, PROTOCOLS))
+    texts["reference/commands.md"] = "\n\n".join(reference.command_line())
+    for path, text in reference.filled(texts).items():
+        add(path, text)
+    for recording in BUILT.rglob("*.html"):
+        add(recording.relative_to(BUILT).as_posix(), recording.read_bytes())
+
+
+def on_page_content(html: str, page: Any, **_: Any) -> str:
+    """Put a notebook's outputs into its rendered page."""
+    notebook = _notebooks.get(page.file.src_uri)
+    return notebook.with_outputs(html) if notebook else html
+
+
+def _read(name: str) -> dict[str, Any]:
+    is_lecture = name.startswith("notebooks/")
+    path = BUILT / "course" / Path(name).name if is_lecture else ROOT / name
+    if not path.is_file():
+        reason = f"{name} has not been executed for the site; run make docs"
+        raise PluginError(reason)
+    return json.loads(path.read_text("utf-8"))
+
+
+def _label(name: str) -> str:
+    """Return a lecture's number and subject: its title up to the question."""
+    title = "".join(_read(f"notebooks/{name}.ipynb")["cells"][0]["source"])
+    subject = title.removeprefix("# ").partition("\n")[0].partition(":")[0]
+    return f"{LECTURES.index(name) + 1}. {subject}"
+
+
+def _exhibit(name: str) -> str:
+    about = describe(PROTOCOLS[name])
+    return (
+        f"\n## {about.title}\n\n{about.summary} Run it: `p2pkit demo {name}`.\n\n"
+        f'<iframe class="recording" loading="lazy" src="gallery/{name}.html" '
+        f'title="A recording of {about.title}"></iframe>\n'
+    )
