@@ -8,6 +8,7 @@ import shlex
 import signal
 import threading
 import webbrowser
+from collections import Counter
 from typing import Any
 
 from p2pkit.cli.guard import say
@@ -16,8 +17,8 @@ from p2pkit.cluster import Cluster
 from p2pkit.cluster.director import director
 from p2pkit.cluster.scenes import start_scene
 from p2pkit.core import Address, format_address
-from p2pkit.protocols.registry import find
-from p2pkit.view import watch
+from p2pkit.protocols.registry import PROTOCOLS, find
+from p2pkit.view import LiveView, watch
 from p2pkit.view.live import has_screen
 
 EXAMPLES = ("put", "film", "publish", "refresh", "broadcast", "list_members", "sample")
@@ -41,20 +42,79 @@ def run_demo(
     virtual: bool = False,
 ) -> None:
     """Run until `seconds` are over or a signal arrives."""
-    name, kind = find(protocol)
     ended = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: ended.set())
-    carrier = "virtual" if virtual else "real"
-    with start_scene(kind, nodes, processes, seed=seed, carrier=carrier) as cluster:
-        directed = director(cluster)
-        with watch(cluster, where="browser", show=False) as view:
-            _announce(cluster, name, protocol, view.url)
-            if browser and view.url and has_screen():
-                webbrowser.open(view.url)
-            ended.wait(seconds)
-        counts = directed.counts
+    scenes = Scenes(protocol, nodes, processes, seed)
+    try:
+        view = scenes.open(virtual=virtual)
+        if browser and view.url and has_screen():
+            webbrowser.open(view.url)
+        ended.wait(seconds)
+    finally:
+        scenes.close()
     if seconds is not None:
-        say(json.dumps({"event": "done", **counts}))
+        say(json.dumps({"event": "done", **scenes.counts}))
+
+
+class Scenes:
+    """A page, and the scene that it shows: one at a time, chosen in its menu.
+
+    `counts` are `Director.counts`, added up over the scenes that have ended.
+    """
+
+    def __init__(
+        self, protocol: str, nodes: int | None, processes: int, seed: int
+    ) -> None:
+        self._first = find(protocol)[0]
+        self._typed = {name: name for name in PROTOCOLS} | {self._first: protocol}
+        self._size, self._seed = (nodes, processes), seed
+        self._view: LiveView | None = None
+        self._lock = threading.Lock()  # the menu calls from another thread
+        self.counts = Counter[str]()
+
+    def open(self, *, virtual: bool) -> LiveView:
+        """Start the first scene, and serve the page."""
+        cluster = self._start(self._first, virtual)
+        try:
+            view = self._view = watch(cluster, where="browser", show=False)
+        except BaseException:
+            cluster.close()
+            raise
+        view.attach(cluster)
+        names = {name: name for name in sorted(self._typed, key=str.lower)}
+        view.offer(names, self._first, self._switch)
+        _announce(cluster, self._first, self._typed[self._first], view.url)
+        return view
+
+    def close(self) -> None:
+        """Stop the page and the scene."""
+        with self._lock:
+            view, self._view = self._view, None
+        if view is not None:
+            view.close()
+            self._end(view.cluster)
+
+    def _switch(self, name: str, virtual: bool) -> None:
+        """Replace the scene; if the new one cannot start, the old one goes on."""
+        with self._lock:
+            if (view := self._view) is None:
+                return
+            ending = new = self._start(name, virtual)
+            try:
+                old = view.cluster
+                view.attach(new)
+                ending = old
+            finally:
+                self._end(ending)
+            _announce(new, name, self._typed[name], view.url)
+
+    def _start(self, name: str, virtual: bool) -> Cluster:
+        kind, carrier = find(self._typed[name])[1], "virtual" if virtual else "real"
+        return start_scene(kind, *self._size, seed=self._seed, carrier=carrier)
+
+    def _end(self, cluster: Cluster) -> None:
+        self.counts.update(director(cluster).counts)
+        cluster.close()
 
 
 def _announce(cluster: Cluster, name: str, typed: str, url: str | None) -> None:

@@ -182,6 +182,6 @@ def overlay_model(scene: Scene, places: Mapping[str, Place]) -> dict[str, Any]:
     pairs = dict.fromkeys((min(a, b), max(a, b)) for a, b, _ in scene.edges)
     for a, b in pairs:
         if a in scene.nodes and b in scene.nodes:
-            network.add_edge(a, b, id=f"{a} {b}", width=1, arrows="")
+            network.add_edge(a, b, id=f"{a}\n{b}", width=1, arrows="")
     nodes, edges, *_ = network.get_network_data()
     return {"nodes": nodes, "edges": edges, "options": OPTIONS}

@@ -1,7 +1,8 @@
 """`watch`: a cluster's overlay while it lives, in a cell or in the browser.
 
-The same view falls back to a still picture where nobody could click: under nbclient,
-nbval and nbconvert. So a notebook runs everywhere, and a saved one shows something.
+The same view falls back to a still picture where there is no front end: under
+nbclient, nbval and nbconvert. So a notebook runs everywhere, and a saved one shows
+something.
 """
 
 from __future__ import annotations
@@ -18,11 +19,12 @@ from typing import Any, Literal, Self
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.core.libraries import load
-from p2pkit.view.browser import page, policy
+from p2pkit.view import recording
+from p2pkit.view.keepsake import Keepsake
 from p2pkit.view.layout import Place, layout_name
-from p2pkit.view.messages import DEFAULTS, Settings, encoded
+from p2pkit.view.messages import DEFAULTS, Settings
 from p2pkit.view.page import Page
-from p2pkit.view.session import Keepsake, Session
+from p2pkit.view.session import Menu, Session
 from p2pkit.view.stills import Still, notebook, still
 
 Where = Literal["auto", "cell", "browser", "still"]
@@ -72,7 +74,7 @@ def watch(
     Raises
     ------
     LocalProtocolError
-        If a choice makes no sense; the sentence says what would.
+        If an argument is invalid.
     ClusterError
         If the cluster is closed.
     TransportError
@@ -81,8 +83,14 @@ def watch(
     chosen = Settings(color_by=color_by, size_by=size_by, **settings)
     form = _form(where) if hasattr(cluster, "frames") else "still"
     view = LiveView(cluster, layout, chosen, form, port, speed)
-    if path is not None:
-        view.play(path)
+    try:
+        if path is not None:
+            view.play(path)
+        if folder := os.environ.get(recording.FOLDER):
+            view._record(Path(folder))
+    except BaseException:
+        view.close()
+        raise
     if show:
         view.show()
     return view
@@ -127,6 +135,7 @@ class LiveView:
         speed: float,
     ) -> None:
         self._cluster, self._form = cluster, form
+        self._recorder: recording.Recorder | None = None
         self._layout, self._settings = layout, settings
         self._session: Session | None = None
         self._page: Page | None = None
@@ -154,6 +163,56 @@ class LiveView:
             self._session.follow(Keepsake(self._cell.name, self._cell.html))
             # The kernel's end is the end of the widget: leave a picture behind.
             atexit.register(self.freeze)
+
+    def _record(self, folder: Path) -> None:
+        """Record what a live view would show in place of this still."""
+        if self._form != "still" or not hasattr(self._cluster, "frames"):
+            return
+        settings = Settings(**self._settings.plain())
+        session = Session(self._cluster, self._layout, settings)
+        try:
+            if self._path is not None:
+                session.play(self._path, None)
+            self._recorder = recording.Recorder(session, folder)
+        except BaseException:
+            session.close()
+            raise
+        self._cell.recording = self._recorder.frame
+
+    @property
+    def cluster(self) -> Any:
+        """The cluster that is shown."""
+        return self._cluster
+
+    def attach(self, cluster: Any) -> None:
+        """Show another cluster in the same cell or page; the caller closes the old one.
+
+        A scene in virtual time starts running, also if it is the cluster shown.
+        """
+        if self._session is not None:
+            self._session.attach(cluster)
+        self._cluster, self._path = cluster, None
+
+    def offer(
+        self,
+        titles: Mapping[str, str],
+        current: str,
+        switch: Callable[[str, bool], object],
+    ) -> None:
+        """Add a menu of protocols, and a choice between sockets and virtual time.
+
+        Parameters
+        ----------
+        titles : mapping of str to str
+            What the menu shows for each name.
+        current : str
+            The name of the protocol that is shown.
+        switch : callable
+            Called in a worker thread with a name and whether time shall be virtual. It
+            starts a cluster and calls `attach`; what it raises is shown in the view.
+        """
+        if self._session is not None:
+            self._session.offer(Menu(dict(titles), current, switch))
 
     @property
     def widget(self) -> Any:
@@ -193,6 +252,7 @@ class LiveView:
             self._session.play(what, speed, step=step)
             return self
         self._path = what
+        self._cell.recording = ""  # from here on the still says more: it has the path
         if self._cell.is_shown:
             self.show()
         return self
@@ -227,19 +287,24 @@ class LiveView:
         atexit.unregister(self.close)
         if self._session is not None:
             self._session.close()
+        if self._recorder is not None:
+            self._recorder.close()
         if self.widget is not None:
             self.widget.end()
         if self._page is not None:
             self._page.close()
 
-    def save(self, path: str | Path) -> Path:
+    def save(self, path: str | Path, *, autoplay: bool = False) -> Path:
         """Write the run so far as a page to scrub and play, or a picture.
 
         Parameters
         ----------
         path : str or Path
-            Ends in ``.html`` for a page that asks nobody, or in ``.svg`` or ``.png``
+            Ends in ``.html`` for a self-contained page, or in ``.svg`` or ``.png``
             for a still.
+        autoplay : bool
+            Whether the page plays the run in a loop, unless the reader prefers reduced
+            motion. Otherwise it opens as the view is now.
 
         Raises
         ------
@@ -250,11 +315,16 @@ class LiveView:
         if path.suffix in (".svg", ".png") or not hasattr(self._cluster, "frames"):
             return self.still().save(path)
         _check_page(path)
-        rules = policy("p2pkit", connect="'none'")
-        start = "mount(document.body, filePort(opening))"
-        path.write_text(
-            page(start, rules, "p2pkit", encoded(self._run_so_far())), "utf-8"
-        )
+        session = self._session or Session(self._cluster, self._layout, self._settings)
+        try:
+            if session is self._session:
+                session.catch_up()
+            elif self._path is not None:
+                session.play(self._path, None)
+            recording.save(session, path, autoplay=autoplay)
+        finally:
+            if session is not self._session:
+                session.close()
         return path
 
     def __getattr__(self, name: str) -> Any:
@@ -301,17 +371,6 @@ class LiveView:
         trace = getattr(self._cluster, "trace", ())
         return still(scene, self._session.path, places, trace=trace, **looks)
 
-    def _run_so_far(self) -> dict[str, Any]:
-        if self._session is not None:
-            self._session.catch_up()
-            return self._session.hello(live=False)
-        session = Session(self._cluster, self._layout, self._settings)
-        try:
-            session.take_first()
-            return session.hello(live=False)
-        finally:
-            session.close()
-
 
 def _check_page(path: Path) -> None:
     if path.suffix != ".html":
@@ -331,6 +390,7 @@ class Cell:
     def __init__(self, said: Callable[[], str], draw: Callable[[], Still]) -> None:
         self._said, self._draw = said, draw
         self.widget: Any = None
+        self.recording = ""  # HTML that embeds a recording in place of the still
         self.name = f"p2pkit-{secrets.token_hex(8)}"
         self._shown_in: int | None = None  # the cell that `show` was called in
 
@@ -367,6 +427,8 @@ class Cell:
 
     def html(self) -> str:
         """Return the still as HTML."""
+        if self.recording:
+            return self.recording
         # `p2pkit lab` tells by these marks whose picture it is, and whether its kernel
         # still runs; a still that never was alive needs none.
         image = self._draw()._repr_html_()
@@ -389,7 +451,7 @@ class Cell:
 
 
 def has_front_end(shell: Any) -> bool:
-    """Whether somebody looks at the notebook, and not a program that runs it.
+    """Whether a user looks at the notebook, rather than a program running it.
 
     Measured: JupyterLab and Notebook 7 name the cell in the metadata of each request,
     VS Code leaves its mark among the names; nbclient, and so nbval and nbconvert, do

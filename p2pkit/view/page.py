@@ -105,7 +105,7 @@ class Page:
 
     @property
     def url(self) -> str:
-        """The page's address, token included: whoever has it can look, and click."""
+        """The page's address, token included: it allows looking and clicking."""
         return f"http://{HOST}:{self.port}/?token={self.token}"
 
     def __enter__(self) -> Self:
@@ -141,7 +141,10 @@ class Page:
             listener.bind((HOST, self.port))
         except OSError as error:
             listener.close()
-            reason = f"no page at {HOST}:{self.port}: {error.strerror}; use port 0"
+            reason = (
+                f"cannot serve the live view on {HOST}:{self.port}: {error.strerror}; "
+                "pass port=0 to pick a free port"
+            )
             raise TransportError(reason) from error
         self.port = listener.getsockname()[1]
         return listener
@@ -214,7 +217,7 @@ class Page:
         """Return why a request is refused; empty if it is not."""
         token = request.query_params.get("token", "")
         if not secrets.compare_digest(token.encode(), self.token.encode()):
-            return "This page is for whoever has its whole address, token included."
+            return "This page needs its whole address, including the token."
         host = request.headers.get("host", "")
         if not is_loopback(host):
             at = self.port
@@ -229,7 +232,7 @@ class Page:
         is_own = request.headers.get("sec-fetch-site") == "same-origin"
         if origin in (None, f"http://{host}", f"https://{host}") or is_own:
             return ""
-        return "This page takes nothing from other pages."
+        return "This page accepts no requests from other pages."
 
 
 async def _message(request: Request) -> dict[str, Any] | None:

@@ -553,13 +553,22 @@ KIND_DASHES = ("", "7 3", "2 3", "8 3 2 3", "12 4")
 """Dashes of edges by kind, the rarest kind first: whole, for it says most."""
 
 MESSAGE_COLORS = (
-    "#ee6677", "#228833", "#ccbb44", "#66ccee", "#aa3377", "#8c564b", "#333333",
-    "#4477aa",
+    "#e69f00", "#0072b2", "#009e73", "#882255", "#56b4e9", "#b84a00", "#222222",
+    "#4b2991",
 )  # fmt: skip
-"""Colors of messages; that of a living node last."""
+"""Colors of message types; any two differ with deuteranopia and protanopia too."""
+
+ON_DARK = {
+    "#0072b2": "#3d86e0", "#882255": "#f2a6c8", "#222222": "#ffffff",
+    "#4b2991": "#7a55d0", "#b84a00": "#c2500a", "#56b4e9": "#8fd3ff",
+    "#e69f00": "#ffc933", "#440154": "#c58af9", "#433e85": "#8f8fe8",
+    "#31688e": "#5aa9e6", "#2d708e": "#4aa3c7", "#cc3311": "#ff7a66",
+    "#4477aa": "#6c9bd2", "#e4e4e4": "#2a303b", "#0077bb": "#4aa3e8",
+}  # fmt: skip
+"""What a live view uses instead of some colors on a dark background."""
 
 OTHER_COLOR = "#777777"
-"""Of messages that found no color free."""
+"""Of message types for which no color is left."""
 
 _DHT = ("Reply", "FindNode", "Ping", "Get", "Put", "GetPeers", "AnnouncePeer")
 _message_colors = dict(zip(_DHT, MESSAGE_COLORS, strict=False))

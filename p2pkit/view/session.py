@@ -1,66 +1,73 @@
 """A session: one live view of one cluster, however many tabs and cells show it.
 
-A thread follows the cluster's feed and tells every port; whoever is told never waits.
-Commands come in by any port and are done in threads of their own.
+A thread follows the cluster's feed and sends to every port, without ever waiting for
+one. Commands arrive by any port and run in threads of their own.
 """
 
 from __future__ import annotations
 
-import os
 import threading
-from collections.abc import Callable, Mapping, Sequence
-from pathlib import Path
-from typing import Any, Protocol
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple, Protocol
 
-from p2pkit.cluster.virtual import VirtualCarrier
-from p2pkit.core import ClusterError, LocalProtocolError, P2PError, short
-from p2pkit.observe.frames import Film, Frame
-from p2pkit.observe.paths import hops_of
-from p2pkit.view.browser import overlay_model
-from p2pkit.view.commands import Clockwork, Desk, Workers, can
-from p2pkit.view.layout import Layouter, Place
-from p2pkit.view.messages import (
-    COLORS,
-    Settings,
-    encoded,
-    frames_message,
-    plain_frame,
-    play_message,
-    sentence,
-)
-from p2pkit.view.picture import THE_KEY, key_of, message_colors
+from p2pkit.core import ClusterError, Finished, LocalProtocolError, P2PError, short
+from p2pkit.observe.frames import Frame
+from p2pkit.observe.paths import Hop, hops_of
+from p2pkit.view import commands, panels
+from p2pkit.view.desk import Desk, Line
+from p2pkit.view.layout import Place
+from p2pkit.view.messages import COLORS, Settings, encoded, play_message, sentence
+from p2pkit.view.picture import key_of
+from p2pkit.view.reel import Reel
+from p2pkit.view.workers import QUESTIONS, Workers
 
 LOOK_S = 0.1
-"""How long one wait for news may take, so that closing is noticed."""
+"""Maximum wait for frames, so that closing is noticed."""
 
 MARKS_HZ = 600.0
 """Marks a second asked of the feed; eyes follow fewer."""
 
 END_S = 5.0
-"""Seconds that the thread may take to end, or the first scene to come."""
+"""Maximum seconds for the thread to end, or for the first scene to arrive."""
 
 LEISURE_S = 4.0
-"""How long a path takes if nobody says how fast: its own time is often milliseconds."""
+"""How long a path plays if no speed is given: its own time is often milliseconds."""
 
-ENDED = "The cluster is closed; this is its last picture."
+SLOW = 0.1
+"""Speed of virtual time up to which messages are drawn while they are in flight."""
+
+MAX_NODES_IN_FLIGHT = 2_000
+"""Maximum cluster size for that; listing the messages takes time."""
+
+SPREAD_S = 1.5
+"""Seconds of the run without a new receiver after which a broadcast is drawn."""
+
+ENDED = "The cluster is closed; this is its recording."
 
 NO_PATH: dict[str, Any] = {"type": "play", "number": 0, "hops": []}
 
 
 class Port(Protocol):
-    """A way to a view."""
+    """A connection to a view."""
 
     def send(self, text: str) -> None:
         """Send a message; never wait."""
         ...
 
 
-class Session:
-    """What all faces of one view share.
+class Menu(NamedTuple):
+    """The protocols that a page can switch to, see `LiveView.offer`."""
 
-    `cluster`: what is watched: has `frames`, `now`, and what commands need. `layout`:
-    as for `still`. `settings`: what the view shows. `speed`: of virtual time, while it
-    runs.
+    titles: dict[str, str]
+    current: str
+    switch: Callable[[str, bool], object]
+
+
+class Session:
+    """What all tabs and cells of one view share.
+
+    `cluster` has `frames`, `now` and nodes. `layout` is as for `still`, and `speed` is
+    that of virtual time while it runs.
     """
 
     def __init__(
@@ -70,51 +77,133 @@ class Session:
         settings: Settings,
         speed: float = 1.0,
     ) -> None:
-        bits = getattr(getattr(cluster, "config", None), "id_bits", None)
-        self.cluster, self.settings, self.reel = cluster, settings, Reel(layout, bits)
-        self._id_bits = bits or 160
-        self.is_over = False
+        self.settings, self.is_over = settings, False
+        self.menu: Menu | None = None
         self.listeners: list[Callable[[dict[str, Any]], object]] = []
+        self._layout, self._speed = layout, speed
         self._ports: list[Port] = []
-        self.path: Any = None  # what is played
-        self._playing = NO_PATH
-        self._lock = threading.RLock()
+        self._playing, self._scene = NO_PATH, 0
+        self._lock = threading.RLock()  # of the reel and the ports
+        self._changing = threading.RLock()  # of the feed and the desk; taken first
         self._stop = threading.Event()
         self._round, self._rounds = threading.Condition(), 0
-        clock = Clockwork(cluster, speed, self._told) if _is_virtual(cluster) else None
-        self.desk = Desk(cluster, clock, self.relayout)
-        self._workers = Workers(self.desk, lambda record: self.play(record, None))
-        self._feed = cluster.frames(marks_hz=MARKS_HZ)
+        self._workers = Workers(self.do)
         self._thread = threading.Thread(target=self._follow, name="view", daemon=True)
+        self._open(cluster)
+
+    @property
+    def cluster(self) -> Any:
+        """What is shown."""
+        return self.desk.cluster
+
+    def _open(self, cluster: Any) -> None:
+        feed = cluster.frames(marks_hz=MARKS_HZ)
+        try:
+            desk, first = Desk(cluster, self._speed), feed.take(END_S)
+            described = desk.director.about() if desk.director else {}
+            bits = getattr(getattr(cluster, "config", None), "id_bits", None)
+            reel = Reel(self._layout, bits, described.get("colors", ()))
+            reel.append(first, cluster.now())
+        except BaseException:
+            feed.close()
+            raise
+        with self._lock:
+            self.desk, self.reel, self._feed = desk, reel, feed
+            self._described, self._id_bits = described, bits or 160
+            self._rewinds = len(cluster.journal.rewinds) if desk.run else 0
+            self._scene += 1
+            self._forget()
+
+    def _forget(self) -> None:
+        self.path: Any = None  # what is played
+        self.reel.key = None
+        self._playing = NO_PATH | {"number": self._playing["number"] + 1}
+        self._state: dict[str, Any] = self.desk.state()
+        self._flown: Any = None  # the moment whose flights are in `_state`
+        self._spreading: tuple[Any, int, float] | None = None
 
     def start(self) -> None:
-        """Take the first scene, then follow the feed."""
-        self.take_first()
+        """Follow the feed, and accept commands."""
         self._workers.start()
         self._thread.start()
 
-    def take_first(self) -> None:
-        self._keep(self._feed.take(END_S))
+    def attach(self, cluster: Any) -> None:
+        """Show another cluster instead; a scene in virtual time starts running."""
+        with self._changing:
+            desk, feed = self.desk, self._feed
+            if cluster is not desk.cluster:
+                self._open(cluster)
+                desk.close()
+                feed.close()
+                self.set({"selected": None, "kinds": None})
+            desk = self.desk
+            if desk.clock and desk.director and desk.director.has_workload:
+                desk.clock.run()
+            self._begin_again()
+
+    def switch(self, name: str, virtual: bool) -> None:
+        """Have the owner of the menu start another scene and attach it."""
+        menu = self.menu
+        assert menu is not None
+        if name not in menu.titles:
+            reason = (
+                f"there is no protocol {name!r}; there are {', '.join(menu.titles)}"
+            )
+            raise LocalProtocolError(reason)
+        menu.switch(name, virtual)
+        self.offer(menu._replace(current=name))
+
+    def offer(self, menu: Menu) -> None:
+        """Show a menu of protocols."""
+        self.menu = menu
+        self.tell({"type": "about", "changes": self._about(live=not self.is_over)})
+
+    def follow_rewind(self) -> bool:
+        """Continue with the new run if there was a rewind; return whether there was."""
+        with self._changing:
+            desk = self.desk
+            if desk.run is None or desk.cluster.run is desk.run:
+                return False
+            rewinds = desk.cluster.journal.rewinds
+            at_s, self._rewinds = min(rewinds[self._rewinds :]), len(rewinds)
+            feed = desk.cluster.frames(marks_hz=MARKS_HZ)
+            desk.on_rewind(at_s)
+            with self._lock:
+                self._feed = feed
+                self.reel.rewind(at_s, feed.take(END_S))
+                self._forget()
+            self._begin_again()
+            return True
+
+    def _begin_again(self) -> None:
+        self.set({"at_s": None, "paused": False})
+        self.refresh()
+        with self._lock:
+            self.tell(self.hello())
+
+    def stop(self) -> None:
+        """Have the session end soon, without waiting for it."""
+        self._stop.set()
 
     def close(self) -> None:
-        """Stop following; views keep the last picture."""
-        self._stop.set()
-        self.desk.close()
+        """Stop following; views keep the recording."""
+        self.stop()
         self._workers.close()
+        self.desk.close()
         self._feed.close()
         if self._thread.is_alive() and self._thread is not threading.current_thread():
             self._thread.join(END_S)
         self._over()
 
     def catch_up(self) -> None:
-        """Return when the film has all that happened before."""
+        """Return when the film has everything that has happened so far."""
         with self._round:
-            # The take that is under way may have begun before.
+            # The round that is under way may have begun before.
             wanted = self._rounds + 2
             self._round.wait_for(lambda: self._rounds >= wanted or self.is_over, END_S)
 
     def join(self, port: Port) -> None:
-        """Tell a port everything, and what comes from now on."""
+        """Send a port the whole state, and every change from now on."""
         with self._lock:
             port.send(self.opening())
             if self.is_over:
@@ -135,19 +224,21 @@ class Session:
         """Return the message that a view begins with."""
         return encoded(self.hello())
 
-    def hello(self, *, live: bool = True) -> dict[str, Any]:
-        """Return all there is, as plain data; for a saved page, not `live`."""
+    def hello(
+        self, *, live: bool = True, frames: list[Frame] | None = None
+    ) -> dict[str, Any]:
+        """Return the whole state as plain data, with the film's end or `frames`."""
         with self._lock:
             return {
                 "type": "hello",
-                "about": self._about(live and not self.is_over),
-                **self.reel.opening(),
+                "about": self._about(live=live and not self.is_over),
+                **self.reel.opening(frames or self.reel.end()),
                 "settings": self.settings.plain(),
                 "play": self._playing,
             }
 
     def hear(self, message: Mapping[str, Any], answer: Callable[[str], object]) -> None:
-        """Take in what a view says; what a command returns goes to `answer`."""
+        """Handle a message from a view; a command's reply goes to `answer`."""
         match message:
             case {"type": "set", "changes": dict() as changes}:
                 self._heard_set(changes, str(message.get("from", "")))
@@ -157,6 +248,13 @@ class Session:
                 self._show_path(None, NO_PATH)
             case _:
                 pass  # a hello is for the port to answer
+
+    def do(self, name: str, arguments: Any) -> dict[str, Any]:
+        """Run a command of `view.commands`, and show its effect on the controls."""
+        answer = commands.do(self, name, arguments)
+        if name not in QUESTIONS:
+            self.refresh()
+        return answer
 
     def _heard_set(self, changes: dict[str, Any], sender: str) -> None:
         try:
@@ -173,10 +271,9 @@ class Session:
 
     def play(self, what: Any, speed: float | None, *, step: bool = False) -> int:
         """Let every view play a path; return how many hops it has."""
-        trace = getattr(self.cluster, "trace", ())
-        hops = hops_of(what, trace, self.reel.named())
+        hops = self._hops(what)
         if not hops:
-            reason = "this path has no hops to play: nobody was asked, or told"
+            reason = "this path has no hops to play: the node sent no request"
             raise LocalProtocolError(reason)
         first_s = min(hop.at_s for hop in hops)
         span_s = max(hop.at_s + hop.took_s for hop in hops) - first_s
@@ -185,8 +282,11 @@ class Session:
         self._show_path(what, message)
         return len(hops)
 
+    def _hops(self, what: Any) -> list[Hop]:
+        return hops_of(what, getattr(self.cluster, "trace", ()), self.reel.named())
+
     def _show_path(self, path: Any, message: dict[str, Any]) -> None:
-        """Let every view play a path, or none; those that come later too."""
+        """Let every view play a path, or none; those that open later too."""
         with self._lock:
             self.path, self.reel.key = path, key_of(path)
             number, key = self._playing["number"] + 1, self.reel.key
@@ -196,7 +296,7 @@ class Session:
             self.tell(self._playing)
 
     def relayout(self, layout: str | None = None) -> None:
-        """Lay the overlay out anew in every view, by another layout if one is named."""
+        """Lay the overlay out again in every view, by another layout if named."""
         with self._lock:
             self.tell(self.reel.relayout(layout))
 
@@ -209,34 +309,93 @@ class Session:
             for port in self._ports:
                 port.send(text)
 
-    def _about(self, live: bool) -> dict[str, Any]:
-        clockwork = self.desk.clockwork
-        kind = getattr(self.cluster, "protocol_class", None)
-        name = f" {kind.__name__}" if kind is not None else ""
+    def refresh(self) -> None:
+        """Send what has changed about the controls, the history and the flights."""
+        with self._changing:
+            desk = self.desk
+            self._show_outcomes()
+            state = desk.state() | self._flights()
+            with self._lock:
+                changes = {k: x for k, x in state.items() if self._state.get(k) != x}
+                self._state |= changes
+                if changes:
+                    self.tell({"type": "about", "changes": changes})
+
+    def _flights(self) -> dict[str, Any]:
+        desk = self.desk
+        if desk.clock is None or len(desk.cluster) > MAX_NODES_IN_FLIGHT:
+            return {}
+        if desk.clock.is_running and desk.clock.speed > SLOW:
+            self._flown = None
+            return {"flights": None}
+        moment = desk.run.carrier.state(), desk.cluster.journal.count
+        if moment == self._flown:
+            return {}
+        self._flown, flights = moment, panels.flights(desk)
+        with self._lock:
+            self.reel.add_colors(one["label"] for one in flights)
+            return {"flights": flights, "message_colors": self.reel.colors}
+
+    def _show_outcomes(self) -> None:
+        """Add ended actions to the history, and play their paths once complete."""
+        desk = self.desk
+        while desk.outcomes:
+            outcome = desk.outcomes.popleft()
+            desk.history.append(Line(outcome.ended_s, outcome.text, outcome.ok))
+            self._spreading = outcome.path and (outcome.path, -1, -SPREAD_S)
+        if self._spreading is None:
+            return
+        (path, before, at_s), now_s = self._spreading, desk.run.carrier.now()
+        if now_s >= at_s + SPREAD_S:
+            count = len(self._hops(path))
+            self._spreading = path, count, now_s
+            if count == before or isinstance(path.event, Finished):
+                self._spreading = None
+                if count:
+                    self.play(path, None)
+
+    def _about(self, *, live: bool) -> dict[str, Any]:
+        menu = self.menu if live else None
         return {
-            "title": f"The overlay of {len(self.cluster):,}{name} nodes",
-            "colors": COLORS,
+            "title": "Overlay",
+            **self._described,
+            **self._state,
+            "scene": self._scene,
+            "palette": COLORS,
             "live": live,
-            "can": can(self.desk) if live else [],
-            "is_running": clockwork is not None and clockwork.is_running,
-            "speed": clockwork.speed if clockwork is not None else None,
-            "link": _link(self.cluster) if live else None,
+            "virtual": self.desk.clock is not None,
+            "sockets": self.desk.clock is None and self.desk.run is not None,
+            "can": commands.can(self) if live else [],
+            "menu": menu and {"titles": menu.titles, "current": menu.current},
         }
 
     def _follow(self) -> None:
         try:
-            with self._feed:
-                while not self._stop.is_set():
-                    self._keep(self._feed.take(LOOK_S))
-                    with self._round:
-                        self._rounds += 1
-                        self._round.notify_all()
-        except ClusterError:
-            pass  # the cluster was closed: said below
+            while not self._stop.is_set():
+                feed = self._feed
+                try:
+                    self._keep(feed, feed.take(LOOK_S))
+                    self.refresh()
+                except ClusterError:
+                    if not self._has_new_feed(feed):
+                        return
+                with self._round:
+                    self._rounds += 1
+                    self._round.notify_all()
         finally:
+            self._feed.close()
             self._over()
+            self._workers.close()
 
-    def _keep(self, frames: list[Frame]) -> None:
+    def _has_new_feed(self, ended: Any) -> bool:
+        """Return whether a feed ended only because of a rewind or another cluster."""
+        with self._changing:
+            try:
+                return self._feed is not ended or self.follow_rewind()
+            except P2PError:  # the cluster is closed, which `_over` reports
+                return False
+
+    def _keep(self, feed: Any, frames: list[Frame]) -> None:
         if not frames:
             return
         try:
@@ -244,7 +403,8 @@ class Session:
         except ClusterError:  # closed meanwhile; these are its last frames
             now_s = frames[-1].at_s
         with self._lock:
-            self.tell(self.reel.append(frames, now_s))
+            if feed is self._feed:
+                self.tell(self.reel.append(frames, now_s))
 
     def _over(self) -> None:
         with self._lock:
@@ -253,171 +413,3 @@ class Session:
                 self.tell({"type": "ended", "text": ENDED})
         with self._round:
             self._round.notify_all()
-
-    def _told(self, is_running: bool, now_s: float) -> None:
-        self.tell(_about_time(is_running, now_s))
-
-
-def _is_virtual(cluster: Any) -> bool:
-    return hasattr(cluster, "run") and isinstance(cluster.run.carrier, VirtualCarrier)
-
-
-def _link(cluster: Any) -> dict[str, float] | None:
-    if not hasattr(cluster, "run"):
-        return None
-    try:
-        link = cluster.run.link or cluster.run.carrier.default_link
-    except P2PError:
-        return None
-    return {"loss": link.loss, "latency_s": getattr(link.latency, "delay_s", 0.0)}
-
-
-def _about_time(is_running: bool, now_s: float) -> dict[str, Any]:
-    return {"type": "about", "changes": {"is_running": is_running, "now_s": now_s}}
-
-
-# The film of a view and where its nodes are, as messages for a browser.
-
-FILM_ITEMS = 150_000
-"""What a view keeps to look back at, in `Frame.items`."""
-
-OPENING_ITEMS = 20_000
-"""What of it a view is given that opens later: some megabytes."""
-
-
-class Reel:
-    """Film and places of one view. Whoever uses it from several threads locks it.
-
-    `layout`: as for `still`. `id_bits`: length of ids; judged by the ids if not given.
-    """
-
-    def __init__(
-        self, layout: str | Mapping[str, Place] | None, id_bits: int | None = None
-    ) -> None:
-        self.film, self._layouter = Film(FILM_ITEMS), Layouter(layout, id_bits)
-        self.key: int | None = None  # what the path is about, if it is a lookup's
-        self.colors: dict[str, str] = {}  # of messages by type
-        self._number = 0  # of the last frame
-
-    @property
-    def places(self) -> dict[str, Place | None]:
-        """Where each node is, and the key."""
-        return {**self._layouter.places, **self.place_of_key()}
-
-    def place_of_key(self) -> dict[str, Place | None]:
-        """Return the key as one of the places: None where the layout has none."""
-        if self.key is None:
-            return {}
-        return {THE_KEY: self._layouter.place_of_key(self.key)}
-
-    def append(self, frames: Sequence[Frame], now_s: float) -> dict[str, Any]:
-        """Add frames; return the message that tells views of them."""
-        after = self._number
-        for frame in frames:
-            self.film.append(frame)
-            self._number = frame.number
-        # A copy of the scene for each batch of counters would cost more than they do.
-        is_due = any(self._asks_for_places(frame) for frame in frames)
-        places: dict[str, Place | None] = {}
-        if is_due and (moved := self._layouter.update(self.film.scene())):
-            places = {**moved, **self.place_of_key()}
-        now_s = max(now_s, frames[-1].at_s)
-        return frames_message(frames, after, now_s, places, self._colors_of(frames))
-
-    def _colors_of(self, frames: Sequence[Frame]) -> dict[str, str]:
-        """Return the colors of all messages so far if one is new, else none."""
-        kinds = dict.fromkeys(
-            mark.label
-            for frame in frames
-            for mark in frame.marks
-            if mark.kind == "message"
-        )
-        if self.colors.keys() >= kinds.keys():
-            return {}
-        self.colors = message_colors([*self.colors, *kinds])
-        return self.colors
-
-    def _asks_for_places(self, frame: Frame) -> bool:
-        is_open = self._layouter.layout is None and bool(frame.linked)
-        known = self._layouter.places
-        return (
-            is_open
-            or bool(frame.gone)
-            or any(node.name not in known for node in frame.nodes)
-        )
-
-    def relayout(self, layout: str | None) -> dict[str, Any]:
-        """Lay the overlay out anew; return the message that tells views of it."""
-        moved = self._layouter.relayout(layout)
-        return {"type": "places", "places": {**moved, **self.place_of_key()}}
-
-    def opening(self) -> dict[str, Any]:
-        """Return what a view begins with: the end of the film, places, vis's model."""
-        scene = self.film.scene()
-        return {
-            "film": [plain_frame(frame) for frame in self._end()],
-            "limit": FILM_ITEMS,
-            "places": self.places,
-            "colors": self.colors,
-            "model": overlay_model(scene, self._layouter.places),
-        }
-
-    def named(self) -> dict[Any, str]:
-        """Return the name of each node by its id and by its address."""
-        nodes = self.film.scene().nodes.values()
-        return {node.address: node.name for node in nodes} | {
-            node.id: node.name for node in nodes
-        }
-
-    def _end(self) -> list[Frame]:
-        """Return the last frames, as many as a view is given, from a scene on."""
-        first_s, last_s = self.film.span()
-        frames = self.film.between(first_s, last_s)
-        items = 0
-        for place in range(len(frames) - 1, -1, -1):
-            items += frames[place].items
-            if items > OPENING_ITEMS:
-                first_s = frames[place].at_s
-                break
-        base = self.film.scene(first_s).frame()
-        return [base, *(frame for frame in frames if frame.number > base.number)]
-
-
-# Keepsakes: the latest still of a view, where `p2pkit lab` finds it when it saves.
-#
-# A kernel that restarts can no longer tell the notebook what it last showed; its server
-# can, out of a folder that both know.
-
-FOLDER = "P2PKIT_STILLS"
-"""The environment's name of the folder; `p2pkit lab` sets it."""
-
-EVERY = 100
-"""Messages of a view between two stills: five seconds of a busy overlay."""
-
-
-class Keepsake:
-    """A port of a session that keeps a still instead of telling a browser.
-
-    `name`: the view's, of letters, digits and dashes. `draw`: returns the still as
-    HTML.
-    """
-
-    def __init__(self, name: str, draw: Callable[[], str]) -> None:
-        folder = os.environ.get(FOLDER)
-        self._file = Path(folder) / f"{name}.html" if folder else None
-        self._draw, self._count = draw, 0
-
-    def send(self, text: str) -> None:
-        """Count a message; now and then, and at the end, keep a still."""
-        self._count += 1
-        if self._count % EVERY == 0 or text.startswith('{"type":"ended"'):
-            self.keep()
-
-    def keep(self) -> None:
-        """Keep a still of now."""
-        if self._file is None or not self._file.parent.is_dir():
-            return
-        # Whoever saves meanwhile finds the old one or the new one, never a half.
-        half = self._file.with_suffix(".part")
-        half.write_text(self._draw(), "utf-8")
-        half.replace(self._file)

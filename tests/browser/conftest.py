@@ -7,7 +7,19 @@ from urllib.parse import urlsplit
 import pytest
 
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
-LIMIT_MS = 15_000
+LIMIT_MS = 30_000
+
+# Opaque pixels in a square around where a node is, or was, drawn.
+SEEN_AT = """(view, name) => {
+    const { x, y } = view.stage.network.canvasToDOM(view.stage.places.get(name));
+    const canvas = view.root.querySelector("canvas");
+    const data = canvas.getContext("2d").getImageData(x - 3, y - 3, 7, 7).data;
+    let blue = 0;
+    for (let i = 0; i < data.length; i += 4) {
+        blue += data[i + 3] > 200 && data[i + 2] > data[i] + 40;
+    }
+    return blue;
+}"""
 
 
 def pytest_collection_modifyitems(items):
@@ -59,6 +71,10 @@ class Visitor:
     def wait_for(self, place, text):
         # A selector and no expression: the page forbids evaluating strings.
         self.tab.wait_for_selector(f'{place}:has-text("{text}")', timeout=LIMIT_MS)
+
+    def click(self, name):
+        """Click the first button of this name."""
+        self.tab.get_by_role("button", name=name, exact=True).first.click()
 
     def hosts(self):
         return {urlsplit(url).hostname for url in self.asked} - {None}

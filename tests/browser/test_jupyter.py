@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from tests.browser.conftest import Visitor
+from tests.browser.conftest import SEEN_AT, Visitor
 from tests.browser.lab import Lab, Notebook
 from tests.sizes import thorough
 
@@ -119,9 +119,19 @@ def test_python_plays_a_lookup_and_sets_what_is_shown(notebook, visitor):
     notebook.run(6)
     visitor.tab.locator(".p2pkit").first.scroll_into_view_if_needed()
 
-    visitor.until("view => view.pulses.path.some((hop) => hop.moving === false)")
+    visitor.until("view => view.player.path.some((hop) => hop.moving === false)")
     visitor.until("view => view.settings.color_by === 'degree'")
     visitor.until("view => view.settings.size_by === 'degree'")
+
+
+def test_the_view_follows_the_theme_and_stays_drawn(notebook, visitor):
+    assert visitor.look("view => view.theme.isDark") is False
+
+    notebook.command("apputils:change-theme", {"theme": "JupyterLab Dark"})
+
+    visitor.until("view => view.theme.isDark")
+    visitor.tab.wait_for_selector("#jupyterlab-splash", state="detached")
+    visitor.until(f"view => ({SEEN_AT})(view, 'n03') > 20")
 
 
 def test_nothing_was_asked_of_other_machines_and_no_page_failed(notebook, visitor):

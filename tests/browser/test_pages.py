@@ -11,6 +11,7 @@ from p2pkit import Cluster, watch
 from p2pkit.core import Finished
 from p2pkit.protocols import Bitcoin, BitTorrent, Kademlia
 from p2pkit.view import still
+from tests.browser.conftest import SEEN_AT
 
 # Whether a node is drawn in the gray of the dead.
 IS_GRAY = """(view, name) =>
@@ -24,18 +25,6 @@ PAINTED = """view => {
     let painted = 0;
     for (let i = 3; i < data.length; i += 4) painted += data[i] > 0;
     return painted;
-}"""
-
-# Opaque pixels in a square around where a node is, or was, drawn.
-SEEN_AT = """(view, name) => {
-    const { x, y } = view.stage.network.canvasToDOM(view.stage.places.get(name));
-    const canvas = view.root.querySelector("canvas");
-    const data = canvas.getContext("2d").getImageData(x - 3, y - 3, 7, 7).data;
-    let blue = 0;
-    for (let i = 0; i < data.length; i += 4) {
-        blue += data[i + 3] > 200 && data[i + 2] > data[i] + 40;
-    }
-    return blue;
 }"""
 
 
@@ -103,40 +92,18 @@ def test_a_killed_node_turns_gray_on_the_canvas(visitor, small):
         assert visitor.hosts() == {"127.0.0.1"}
 
 
-def test_what_the_panel_of_a_node_says_and_does(visitor, small):
-    with watch(small, where="browser", show=False) as view:
-        visitor.open(view.url)
-        visitor.tab.get_by_label("Node", exact=True).select_option("n02")
-        visitor.wait_for(".p2p-panel h3", "n02, alive")
-        visitor.wait_for(".p2p-body", "buckets:")
-        visitor.wait_for(".p2p-body", "FindNode")
-
-        visitor.tab.get_by_role("button", name="Look up a random key").click()
-        visitor.wait_for(".p2p-said", "n02 looked up")
-        visitor.wait_for(".p2p-path", "step")
-        assert visitor.look("view => view.pulses.path.length") > 0
-
-        visitor.tab.get_by_role("button", name="Publish").click()
-        visitor.wait_for(".p2p-said", "n02 published")
-        visitor.tab.get_by_role("button", name="Kill").click()
-        visitor.wait_for(".p2p-panel h3", "n02, dead")
-        assert small[2].state == "dead"
-        visitor.tab.get_by_role("button", name="Restart").click()
-        visitor.wait_for(".p2p-panel h3", "n02, alive")
-        assert visitor.said == []
-
-
 def test_a_click_on_an_edge_shows_its_traffic(visitor, browser, small):
     with watch(small, where="browser", show=False) as view:
         visitor.open(view.url)
         other = type(visitor)(browser.new_page()).open(view.url)
         small[1].lookup(small[4].id)
         pair = visitor.look("view => view.scene.pairs.keys().next().value")
+        pair = pair.replace("\n", " ")
 
         visitor.look("(view, pair) => view.select(pair)", pair)
 
-        visitor.wait_for(".p2p-panel h3", pair.replace(" ", " and "))
-        visitor.wait_for(".p2p-body", "Messages and bytes")
+        visitor.wait_for(".p2p-panel h2", pair.replace(" ", " and "))
+        visitor.wait_for(".p2p-body", "Traffic in both directions")
         # What another page has heard, Python has heard before.
         other.until("(view, pair) => view.settings.selected === pair", pair)
         assert view.selected == pair
@@ -164,39 +131,15 @@ def test_tabs_agree_and_python_drives_them(visitor, browser, small):
         assert scenes[0] == scenes[1]
         told = {name: node["state"] for name, node in scenes[0][0]}
         assert told == {node.name: node.state for node in small}
-        edges = {tuple(one.split(" ")[:2]) for one in scenes[0][1]}
+        edges = {tuple(one.split("\n")[:2]) for one in scenes[0][1]}
         assert edges == set(small.graph().edges)
 
-        other.tab.get_by_label("show dead nodes").uncheck()
+        other.tab.get_by_text("Display", exact=True).click()
+        other.tab.get_by_label("Show dead nodes").uncheck()
         visitor.until(IS_GONE, "n05")
         visitor.wait_for(".p2p-caption", "1 dead (hidden)")
         assert view.show_dead is False
         other.tab.close()
-
-
-def test_virtual_time_runs_steps_and_slows(visitor, small):
-    with watch(small, where="browser", show=False) as view:
-        visitor.open(view.url)
-        began_s = small.now()
-
-        visitor.tab.get_by_role("button", name="Run time").click()
-        visitor.wait_for(".p2p-run", "Pause time")
-        visitor.until("(view, begin) => view.about.now_s > begin + 0.5", began_s)
-        visitor.tab.get_by_role("button", name="Pause time").click()
-        visitor.wait_for(".p2p-run", "Run time")
-        stood_s = small.now()
-        assert stood_s > began_s
-
-        received = small.counters.received
-        count = sum(one.messages for one in received.values())
-        small.run.carrier.begin(0, "call", "n01", "lookup", (small[4].id,), {})
-        visitor.tab.get_by_role("button", name="Step one message").click()
-        visitor.wait_for(".p2p-status", "It is")
-        after = sum(one.messages for one in small.counters.received.values())
-        assert after == count + 1
-
-        visitor.look("view => view.command('speed', { value: 0.01 })")
-        visitor.wait_for(".p2p-status", "0.01 times as fast")
 
 
 def test_a_saved_run_is_scrubbed_and_played_without_anybody(visitor, small, tmp_path):
@@ -225,8 +168,7 @@ def test_the_recorded_run_of_the_readme_plays_a_lookup(visitor):
     visitor.wait_for(".p2p-path", "step 8 of 8")
     visitor.tab.get_by_role("button", name="Play", exact=True).click()
     visitor.until("view => view.timeline.playing")
-    visitor.tab.get_by_role("button", name="Live").click()
-    assert visitor.look("view => view.isLive && view.timeline.playing === null")
+    visitor.until("view => view.moment > view.film.first_s")
     assert visitor.said == []
     assert visitor.hosts() == set()
 
@@ -265,7 +207,7 @@ def test_controls_work_by_keyboard_and_have_names(visitor, small):
 
         visitor.tab.locator(".p2p-canvas").focus()
         visitor.tab.keyboard.press("ArrowRight")
-        visitor.wait_for(".p2p-panel h3", "n00")
+        visitor.wait_for(".p2p-panel h2", "n00")
         visitor.tab.keyboard.press("Escape")
         visitor.until("view => view.settings.selected === null")
 
@@ -285,11 +227,22 @@ def test_the_demo_shows_real_processes_and_ends_clean(visitor):
         visitor.open(address)
         assert "8 nodes" in visitor.tab.inner_text(".p2p-caption")
         visitor.tab.get_by_label("Node", exact=True).select_option("n03")
-        visitor.tab.get_by_role("button", name="Look up a random key").click()
-        visitor.wait_for(".p2p-said", "n03 looked up")
-        assert visitor.look("view => view.pulses.path.length") > 0
+        visitor.tab.get_by_role("button", name="Lookup").click()
+        visitor.wait_for(".p2p-history", "n03 looked up")
+        visitor.wait_for(".p2p-path", "n03 asks")
         visitor.tab.get_by_role("button", name="Kill").click()
         visitor.until(IS_GRAY, "n03")
+
+        visitor.tab.get_by_label("Protocol").select_option("gnutella")
+        visitor.tab.get_by_label("Runs on").select_option("virtual time")
+        visitor.until(
+            "({ about }) => about.menu.current === 'gnutella' && about.is_running",
+            limit_ms=60_000,
+        )
+        visitor.wait_for("h1", "Gnutella")
+        visitor.wait_for(".p2p-ticker", "Workload: n")
+        visitor.click("Pause workload")
+        visitor.wait_for("button", "Resume workload")
         assert visitor.hosts() == {"127.0.0.1"}
         assert visitor.said == []
 
@@ -312,12 +265,12 @@ def test_the_demo_shows_real_processes_and_ends_clean(visitor):
 # Colors on the map of pieces in a row of it, white and the ground left out.
 HAS = """(view, name) => {
     const { canvas, names, high, map, column, columns } = view.pieces;
-    const y = 18 + (names.indexOf(name) + 0.5) * high;
+    const y = 44 + (names.indexOf(name) + 0.5) * high;
     const data = canvas.getContext("2d")
         .getImageData(map, y, column * columns, 1).data;
     let colored = 0;
     for (let i = 0; i < data.length; i += 4) {
-        colored += data[i + 3] > 200 && data[i] < 235;
+        colored += data[i + 3] > 200 && data[i] < 230;
     }
     return colored * 4 / data.length;
 }"""

@@ -13,7 +13,8 @@ from p2pkit.faults import Link
 from p2pkit.observe.capture.wires import Wire
 from p2pkit.observe.capture.wires.wire import CUT
 from p2pkit.protocols import PROTOCOLS, Kademlia
-from p2pkit.view.commands import Desk, read
+from p2pkit.view.desk import Desk
+from p2pkit.view.panels import link_sections
 from tests.capturing import packet_socket
 
 IMPATIENT = Kademlia.Config(timeout_s=1.5)
@@ -162,11 +163,11 @@ def test_a_capture_can_be_looked_at_while_it_goes_on(source):
         with cluster.capture(source=source) as packets:
             cluster[1].put(b"hello")
             cluster.wait_until(lambda _: len(packets.table()) >= 6, 10)
-            meanwhile, desk = packets.table(), Desk(cluster, None)
+            meanwhile = packets.table()
             row = meanwhile.iloc[-1]
-            told = read("traffic", {"a": row.source, "b": row.destination})
             with cluster.frames():  # what counts the traffic of pairs
-                sections = dict(told.do(desk)["value"])
+                found = link_sections(Desk(cluster), row.source, row.destination)
+            sections = {one["title"]: one.get("text") for one in found}
             assert cluster.captured is packets
 
     assert f"{row.source} > {row.destination}" in sections["Packets, the latest first"]

@@ -1,19 +1,22 @@
 // Film: the run so far, as a base scene and the frames since; the same fold as in Python.
 
 const RATE_S = 1; // seconds over which a rate per second is smoothed
-const MOST_BLOCKS = 500; // of a chain; the oldest go first
+const MAX_BLOCKS = 500; // of a chain; the oldest go first
 
-const edgeKey = (source, target, kind) => `${source} ${target} ${kind}`;
-const pairKey = (a, b) => (a < b ? `${a} ${b}` : `${b} ${a}`);
+const APART = "\n"; // between the names in a key; a name may contain spaces
+const edgeKey = (source, target, kind) => source + APART + target + APART + kind;
+const pairKey = (a, b) => (a < b ? a + APART + b : b + APART + a);
+const isLinkFault = ({ groups }) => groups.length === 2 && groups.every((one) => one.length === 1);
 
 class Scene {
   constructor() {
     this.nodes = new Map(); // name -> node
-    this.edges = new Map(); // "source target kind" -> [source, target, kind]
-    this.pairs = new Map(); // "a b" -> Set of edge keys, both directions
-    this.incoming = new Map(); // name -> how many know it
+    this.edges = new Map(); // edgeKey -> [source, target, kind]
+    this.pairs = new Map(); // pairKey -> Set of edge keys, both directions
+    this.incoming = new Map(); // name -> in-degree
+    this.counts = new Map(); // kind -> how many edges
     this.rates = new Map(); // name -> {at_s, load, traffic}: per second
-    this.notes = new Map(); // "at_s text" -> note, told again when it ends
+    this.notes = new Map(); // "at_s text" -> note, repeated when it ends
     this.holdings = new Map(); // name -> {row, since, pieces, count}: what it has of a file
     this.bars = new Map(); // name -> {kind: seconds}: what it has of a live show
     this.blocks = new Map(); // hash -> {parent, height, lane, number, first}
@@ -34,6 +37,7 @@ class Scene {
     other.nodes = new Map(this.nodes);
     other.rates = new Map(this.rates);
     other.incoming = new Map(this.incoming);
+    other.counts = new Map(this.counts);
     other.edges = new Map(this.edges);
     other.pairs = new Map([...this.pairs].map(([key, set]) => [key, new Set(set)]));
     return other;
@@ -50,7 +54,7 @@ class Scene {
     for (const [name, holding] of Object.entries(frame.holdings ?? {})) this.hold(name, ...holding);
     for (const entry of Object.entries(frame.tips ?? {})) this.tips.set(...entry);
     for (const entry of Object.entries(frame.blocks ?? {})) this.blocks.set(...entry);
-    while (this.blocks.size > MOST_BLOCKS) this.blocks.delete(this.blocks.keys().next().value);
+    while (this.blocks.size > MAX_BLOCKS) this.blocks.delete(this.blocks.keys().next().value);
   }
 
   // Each letter of a map stands for a stretch of pieces, and has its time.
@@ -88,6 +92,7 @@ class Scene {
     if (this.edges.has(key)) return;
     this.edges.set(key, [source, target, kind]);
     this.incoming.set(target, (this.incoming.get(target) ?? 0) + 1);
+    this.counts.set(kind, (this.counts.get(kind) ?? 0) + 1);
     const pair = pairKey(source, target);
     if (!this.pairs.has(pair)) this.pairs.set(pair, new Set());
     this.pairs.get(pair).add(key);
@@ -97,6 +102,7 @@ class Scene {
     const key = edgeKey(source, target, kind);
     if (!this.edges.delete(key)) return;
     this.incoming.set(target, this.incoming.get(target) - 1);
+    this.counts.set(kind, this.counts.get(kind) - 1);
     const pair = pairKey(source, target);
     const left = this.pairs.get(pair);
     left.delete(key);
@@ -104,7 +110,27 @@ class Scene {
   }
 
   kinds() {
-    return [...new Set([...this.edges.values()].map((edge) => edge[2]))].sort();
+    return [...this.counts.keys()].filter((kind) => this.counts.get(kind)).sort();
+  }
+
+  // Of the cluster's own nodes, or of those in one state.
+  names(state) {
+    return [...this.nodes.values()].filter((one) => (state ? one.state === state : one.state !== "foreign")).map((one) => one.name);
+  }
+
+  // The partitions, cut links and slow links that hold.
+  faults() {
+    return [...this.notes.values()].filter((note) => note.until_s === null && note.groups.length);
+  }
+
+  // Name -> number of its side, under all partitions together.
+  sides() {
+    const groups = new Map(), numbers = new Map();
+    this.faults().filter((one) => !isLinkFault(one)).forEach((fault, i) => fault.groups.forEach((names, k) => {
+      for (const name of names) groups.set(name, `${groups.get(name) ?? ""} ${i}.${k}`);
+    }));
+    for (const key of groups.values()) if (!numbers.has(key)) numbers.set(key, numbers.size);
+    return new Map([...groups].map(([name, key]) => [name, numbers.get(key)]));
   }
 
   // What a node is colored or sized by, as a number; rates fade while nothing is heard.
@@ -136,6 +162,7 @@ class Film {
   get last_s() { return this.latest.at_s; }
 
   append(frame) {
+    frame.marks.forEach((mark, index) => { mark.frame = frame.number; mark.index = index; });
     this.frames.push(frame);
     this.items += weight(frame);
     this.latest.apply(frame);

@@ -6,25 +6,41 @@ const SCALE = 400; // units of vis-network from the middle of the drawing to its
 const SHAPES = { alive: "dot", paused: "diamond", dead: "dot", foreign: "square" };
 const ROLE_SHAPES = ["dot", "triangle", "hexagon", "star", "triangleDown"];
 
+const MESSAGE_SHAPES = ["dot", "diamond", "square", "triangle"];
+const STATES = { alive: "alive", paused: "frozen", dead: "dead", foreign: "external" };
+const FONT = "system-ui, sans-serif";
+
 const QUANTITIES = {
   state: "state",
   load: "load (messages/s)",
   traffic: "traffic (bytes/s)",
-  degree: "table fill (neighbors)",
+  degree: "degree (neighbors)",
   "in-degree": "in-degree (known by)",
 };
 
 class Looks {
-  constructor(colors) {
-    this.colors = colors; // from Python: states, ramp, hops, edges, failed, key
+  // `palette` and `messages` (type -> color) come from Python, so that all pictures agree.
+  constructor(palette, theme, messages) {
+    Object.assign(this, { palette, theme, messages });
     this.roles = [];
-    this.kindOrder = [];
-    this.messages = {}; // type -> color, from Python too: one color in every picture
-    this.seen = new Set(); // the types that have passed
+    this.kindOrder = []; // the most frequent first
+    this.seen = new Set(); // the message types that have passed
     this.range = { color: [0, 1], size: [0, 1] };
+    this.retheme();
   }
 
-  // Calls back with the lowest and highest of a quantity among nodes that take part.
+  retheme() {
+    this.inks = this.theme.inks();
+    this.colors = JSON.parse(JSON.stringify(this.palette), (_, value) => (typeof value === "string" ? this.themed(value) : value));
+    if (this.theme.isDark) this.colors.ramp = ["#27405e", "#2f66a0", "#4f97d6", "#9cc8ee", "#eaf4ff"];
+    this.byColor = new Map();
+  }
+
+  themed(color) {
+    return (this.theme.isDark && this.palette.dark[color]) || color;
+  }
+
+  // Finds the lowest and highest of a quantity among nodes that take part.
   measure(scene, settings) {
     for (const use of ["color", "size"]) {
       const what = settings[`${use}_by`];
@@ -59,7 +75,7 @@ class Looks {
 
   // In eight steps, so that a value that hardly changes does not redraw everything.
   size(scene, node, settings, count) {
-    const usual = Math.max(3, Math.min(scene.tips.size ? 18 : 10, 1000 / Math.max(count, 1)));
+    const usual = Math.max(3, Math.min(scene.tips.size || count <= 40 ? 16 : 11, 1000 / Math.max(count, 1)));
     if (!settings.size_by || settings.size_by === "state") return usual;
     const share = this.share("size", scene.quantity(node.name, settings.size_by));
     return usual * (0.6 + 1.8 * Math.round(7 * share) / 7);
@@ -74,16 +90,37 @@ class Looks {
   node(scene, node, settings, count) {
     const ghost = node.state === "dead";
     const size = this.size(scene, node, settings, count);
+    const color = { background: this.fill(scene, node, settings), border: ghost || settings.color_by !== "state" ? this.inks.muted : this.inks.paper };
     return {
       id: node.name,
-      // A ghost has next to no quantity, and is to be found nevertheless.
-      size: round(ghost ? Math.max(size, count > MOST_LABELS ? 4 : 8) : size),
+      // A dead node has next to no quantity, and must be found nevertheless.
+      size: round(ghost ? Math.max(size, count > MAX_LABELS ? 4 : 8) : size),
       shape: this.shape(node),
+      color: { ...color, hover: color, highlight: color },
       // Thick rims of a thousand small dots would be all that is seen.
-      color: { background: this.fill(scene, node, settings), border: ghost ? "#444444" : count > MOST_LABELS ? "#33333399" : "#333333" },
-      borderWidth: ghost ? 2 : count > MOST_LABELS ? 0.5 : 1,
+      borderWidth: ghost ? 2 : count > MAX_LABELS ? 0.5 : 1.5,
       shapeProperties: { borderDashes: ghost ? [3, 3] : false },
     };
+  }
+
+  // The fewer edges of a kind there are, the stronger each is drawn; in steps, or every
+  // new edge would restyle all.
+  edge(scene, kind, isCut) {
+    const step = Math.round(Math.log2(scene.counts.get(kind) || 1) / 2);
+    const strength = isCut ? 0.1 : clamp(1.75 - 0.29 * step, 0.2, 0.9);
+    const color = (isCut ? this.inks.danger : this.kindColor(kind)) + Math.round(255 * strength).toString(16).padStart(2, "0");
+    return { color: { color, hover: color, highlight: color }, width: step <= 3 && !isCut ? 2 : 1, dashes: isCut };
+  }
+
+  // Returns whether the strength of some kind has changed.
+  rank(scene) {
+    const fresh = scene.kinds().filter((kind) => !this.kindOrder.includes(kind));
+    this.kindOrder.push(...fresh.sort((a, b) => scene.counts.get(b) - scene.counts.get(a)));
+    return hasChanged(this, this.kindOrder.map((kind) => this.edge(scene, kind, false)));
+  }
+
+  sideColor(side) {
+    return this.inks[`side-${"abc"[side % 3]}`];
   }
 
   blockColor({ number }) {
@@ -91,13 +128,19 @@ class Looks {
   }
 
   kindColor(kind) {
-    const place = this.kindOrder.indexOf(kind);
-    return this.colors.edges[Math.max(0, place) % this.colors.edges.length];
+    const place = this.kindOrder.indexOf(kind), { edges } = this.colors;
+    return place > 0 ? edges[1 + ((place - 1) % (edges.length - 1))] : this.inks.edge;
   }
 
-  messageColor(label) {
+  // Types without a color of their own share one look.
+  message(label) {
+    const color = this.messages[label];
     this.seen.add(label);
-    return this.messages[label];
+    if (!this.byColor.has(color)) {
+      const shape = MESSAGE_SHAPES[this.palette.messages.indexOf(color) % MESSAGE_SHAPES.length] ?? "dot";
+      this.byColor.set(color, { color: color ? this.themed(color) : this.colors.failed, shape, isOther: !color });
+    }
+    return this.byColor.get(color);
   }
 
   // Few hops have colors of their own; a wave of many runs from dark to light.
@@ -123,10 +166,10 @@ class Looks {
       if (settings.color_by !== "state" && state === "alive") continue;
       if (state === "alive" && roles.size) continue;
       const mark = state === "dead" ? "ghost" : SHAPES[state];
-      const color = settings.color_by === "state" || state === "foreign" ? this.colors.states[state] : "#ffffff";
-      rows.push([mark, color, state]);
+      const color = settings.color_by === "state" || state === "foreign" ? this.colors.states[state] : this.inks.muted;
+      rows.push([mark, color, STATES[state]]);
     }
-    const alive = settings.color_by === "state" && !scene.tips.size ? this.colors.states.alive : "#ffffff";
+    const alive = settings.color_by === "state" && !scene.tips.size ? this.colors.states.alive : this.inks.muted;
     for (const role of this.roles.filter((one) => roles.has(one))) {
       rows.push([this.shape({ state: "alive", role }), alive, role]);
     }
@@ -136,7 +179,13 @@ class Looks {
     if (settings.size_by && settings.size_by !== "state") {
       rows.push(["sizes", "#999999", this.span("size", settings.size_by)]);
     }
-    for (const label of this.seen) rows.push(["pulse", this.messages[label], label]);
+    const kinds = scene.kinds().filter((kind) => settings.kinds?.includes(kind) ?? true);
+    for (const kind of kinds) rows.push(["line", this.kindColor(kind), kind]);
+    for (const label of Object.keys(this.messages).filter((one) => this.seen.has(one))) {
+      const { shape, color } = this.message(label);
+      rows.push([`${shape} small`, color, label]);
+    }
+    if ([...this.seen].some((label) => !this.messages[label])) rows.push(["dot small", this.colors.failed, "other messages"]);
     return rows;
   }
 
@@ -146,6 +195,7 @@ class Looks {
   }
 }
 
+const clamp = (value, low, high) => Math.min(Math.max(value, low), high);
 const round = (value) => Math.round(value * 10) / 10;
 
 // Two digits that mean something: 0.53, 4.1, 270, 12k.

@@ -1,8 +1,8 @@
 // Stage: vis-network, fed with differences once per animation frame.
 
-const MOST_LABELS = 250; // nodes up to which names are written beside them
-const MOST_PAIRS = 10000; // edges drawn at most: more make a gray disc and a slow page
-const NAMES_PX = 60; // what two names take at the sides of the drawing
+const MAX_LABELS = 250; // nodes up to which names are written beside them
+const MAX_PAIRS = 10000; // edges drawn at most: more make a gray disc and a slow page
+const MARGIN_PX = [54, 40]; // around the drawing, for names and the key
 const EASE_MS = 500; // how long a node takes to its new place
 
 // One copy of vis-network a page, however many views: half a megabyte of script each.
@@ -40,9 +40,9 @@ class Stage {
     this.shown = { nodes: new Map(), edges: new Map() }; // id -> its item as text
     this.places = new Map();
     this.moving = new Map(); // name -> {x, y, from_x, from_y, began}
-    this.marked = { hovered: null, selected: null };
+    this.hovered = null;
     this.draws = 0;
-    this.network = new vis.Network(holder, { nodes: this.nodes, edges: this.edges }, model.options);
+    this.network = new vis.Network(holder, { nodes: this.nodes, edges: this.edges }, { ...model.options, autoResize: false });
     this.network.on("afterDrawing", () => { this.draws += 1; });
     this.network.on("dragEnd", (event) => this.keepDragged(event.nodes));
   }
@@ -151,13 +151,24 @@ class Stage {
     if (!on) this.setPlaces(Object.fromEntries([...this.places].map(([name, { x, y }]) => [name, [x / SCALE, y / SCALE]])));
   }
 
+  // A view that is hidden for a moment, as while JupyterLab changes its theme, has no
+  // size; vis-network would scale the drawing by that, and never recover.
+  get hasSize() { return this.holder.clientWidth > 0 && this.holder.clientHeight > 0; }
+
+  resize() {
+    if (this.hasSize) this.network.setSize("100%", "100%");
+  }
+
   fit() {
-    this.network.fit({ animation: false });
-    // Where the sides are nearer than top and bottom, names beside the nodes need room.
-    const { clientWidth: wide, clientHeight: high } = this.holder;
-    const names = wide < high + NAMES_PX ? 1 - NAMES_PX / Math.max(wide, 2 * NAMES_PX) : 1;
-    const room = Math.min(names, this.hasKey ? KEY_ROOM : 1);
-    if (room < 1) this.network.moveTo({ scale: room * this.network.getScale() });
+    const places = [...this.places].filter(([name]) => name !== THE_KEY).map(([, place]) => place);
+    if (!this.hasSize || !places.length) return;
+    const sizes = [this.holder.clientWidth, this.holder.clientHeight], position = {};
+    const scales = ["x", "y"].map((axis, i) => {
+      const [low, high] = places.reduce(([a, b], one) => [Math.min(a, one[axis]), Math.max(b, one[axis])], [Infinity, -Infinity]);
+      position[axis] = (low + high) / 2;
+      return (sizes[i] - 2 * Math.min(MARGIN_PX[i], sizes[i] / 8)) / Math.max(high - low, 1);
+    });
+    this.network.moveTo({ position, scale: Math.min(...scales, 1.2) });
   }
 }
 

@@ -1,296 +1,203 @@
-// Pulses: what passes, painted on a canvas over the drawing, which stays as it is.
+// Pulses: messages on their way. They come from three places: marks of the live feed, which
+// fly by the wall clock; marks of the recording, placed by the moment shown; and, in slow or
+// paused virtual time, the simulator's own queue ("flights").
 
-const MOST_PULSES = 800; // drawn at once; further ones are let go, and counted
-const SHORTEST_MS = 280, LONGEST_MS = 2500; // a pulse is seen at least, at most so long
-const STEP_MS = 1500, TOLD_MS = 900; // how long a step, a telling stays
+const MAX_PULSES = 800; // drawn at once; further ones are left out
+const SHORTEST_MS = 400, LONGEST_MS = 2500; // how long a message is seen
+const LINE_MS = { step: 1200, told: 900 }; // how long a request's or a rumor's line stays
+const MAX_NAMED = 16; // flights up to which each has its type written beside it
+const REACH_PX = 10; // how near a click must be
 
-const THE_KEY = "the key"; // its name among the places
-const BEND = 0.45; // how far a hop bends toward the middle of a circle
-const KEY_AWAY = 1.16; // how far from the middle it is, if nodes stand on a circle
-const KEY_ROOM = 0.86; // how much smaller all is drawn, so that it has room
-
-// A canvas over the drawing, in the pixels of the page.
-class Layer {
-  constructor(holder, stage) {
-    this.stage = stage;
-    this.canvas = make("canvas", { className: "p2p-layer", "aria-hidden": "true" });
-    holder.append(this.canvas);
-  }
-
-  // Sizes itself to the drawing, and looks where that has moved.
-  begin() {
-    const { canvas, stage } = this;
-    const { clientWidth: wide, clientHeight: high } = stage.holder;
-    const dense = globalThis.devicePixelRatio || 1;
-    if (canvas.width !== Math.round(wide * dense) || canvas.height !== Math.round(high * dense)) {
-      canvas.width = Math.round(wide * dense);
-      canvas.height = Math.round(high * dense);
-    }
-    const context = canvas.getContext("2d");
-    context.setTransform(dense, 0, 0, dense, 0, 0);
-    context.clearRect(0, 0, wide, high);
-    this.scale = stage.network.getScale();
-    this.middle = stage.network.getViewPosition();
-    this.half = { x: wide / 2, y: high / 2 };
-    return context;
-  }
-
-  // Where a node is, or the key; null if it has no place.
-  at(name) {
-    const at = this.stage.at(name);
-    return at ? this.toPage(at) : null;
-  }
-
-  toPage({ x, y }) {
-    const { scale, middle, half } = this;
-    return [(x - middle.x) * scale + half.x, (y - middle.y) * scale + half.y];
-  }
-}
+const lasts_ms = (mark, speed = 1) => LINE_MS[mark.kind] ?? clamp((1000 * mark.took_s) / speed, SHORTEST_MS, LONGEST_MS);
+const arrivalKey = ({ source, target }, at_s) => edgeKey(source, target, at_s.toFixed(6));
 
 class Pulses extends Layer {
-  constructor(holder, stage, looks) {
-    super(holder, stage);
-    this.looks = looks;
-    this.live = [];
-    this.path = []; // hops that stay until cleared
-    this.key = ""; // what the path is about
-    this.letGo = 0;
-    this.blank = true;
-  }
-
-  get isBusy() {
-    return this.live.length > 0 || this.path.some((hop) => hop.moving);
-  }
-
-  // `age_ms`: how long ago it happened; a pulse starts as far along as it is by now.
-  add(mark, now, age_ms = 0, slower = 1) {
-    if (this.live.length >= MOST_PULSES) {
-      this.letGo += 1;
-      return;
-    }
-    const flight_ms = Math.min(Math.max(mark.took_s * 1000 * slower, SHORTEST_MS), LONGEST_MS);
-    const lasts_ms = { message: flight_ms, step: STEP_MS, told: TOLD_MS }[mark.kind] ?? flight_ms;
-    const began = now - Math.min(Math.max(age_ms, 0), 0.7 * flight_ms);
-    this.live.push({ mark, began, flight_ms, lasts_ms });
+  constructor(view) {
+    super(view);
+    this.clear();
   }
 
   clear() {
     this.live = [];
-    this.path = [];
+    this.flights = new Map(); // id -> {message, sent_s, share, wanted}
+    this.flown = new Set(); // arrivals that were drawn as flights already
+    this.dots = []; // as last painted: {message, x, y}
+    this.flown_s = -Infinity;
   }
 
-  paint(now, emphasis) {
-    this.live = this.live.filter((one) => now - one.began < one.lasts_ms);
-    const blank = !this.live.length && !this.path.length && !this.key && !emphasis.size;
+  get isBusy() {
+    return this.live.length > 0 || (this.view.isLive && [...this.flights.values()].some((one) => one.share !== one.wanted));
+  }
+
+  // `age_ms`: how long ago it happened; a pulse starts as far along as it is by now.
+  add(mark, now, age_ms) {
+    if (this.live.length >= MAX_PULSES) return;
+    if (this.flown.size && this.flown.delete(arrivalKey(mark, mark.at_s + mark.took_s))) return;
+    const lasts = lasts_ms(mark);
+    this.live.push({ mark, lasts, began: now - (mark.kind === "message" ? clamp(age_ms, 0, 0.4 * lasts) : 0) });
+  }
+
+  // The queue knows when a message arrives. It was sent since the last look at the queue.
+  setFlights({ flights, now_s, latency_s }) {
+    const before = this.flights, lanes = new Map();
+    this.flights = new Map();
+    if (this.flown.size > 10 * MAX_PULSES) this.flown.clear();
+    for (const message of flights ?? []) {
+      const { id, source, target, arrives_s } = message, pair = edgeKey(source, target, "");
+      const one = before.get(id) ?? { share: 0, sent_s: clamp(arrives_s - latency_s, this.flown_s, now_s) };
+      const passed = arrives_s > one.sent_s ? (now_s - one.sent_s) / (arrives_s - one.sent_s) : 1;
+      lanes.set(pair, (lanes.get(pair) ?? -1) + 1);
+      this.flights.set(id, Object.assign(one, { message, wanted: 0.2 + 0.62 * passed, lane: lanes.get(pair) % 4 }));
+      this.flown.add(arrivalKey(message, arrives_s));
+    }
+    for (const [id, one] of before) {
+      if (!this.flights.has(id) && one.message.arrives_s <= now_s) this.flights.set(id, Object.assign(one, { wanted: 1 }));
+    }
+    this.flown_s = flights ? now_s : -Infinity;
+  }
+
+  // [mark, how far along], of the feed or of the recording.
+  passing(now) {
+    const { view } = this;
+    this.live = view.isLive ? this.live.filter((one) => now - one.began < one.lasts) : [];
+    // An animation frame's time may lie before the moment at which a pulse was added.
+    if (view.isLive) return this.live.map(({ mark, began, lasts }) => [mark, Math.max(0, (now - began) / lasts)]);
+    const { speed } = view.timeline, at_s = view.moment, found = [];
+    for (const frame of view.film.between(at_s - (speed * LONGEST_MS) / 1000, at_s + LONGEST_MS / 1000)) {
+      for (const mark of frame.marks) {
+        const share = (1000 * (at_s - (mark.kind === "message" ? mark.at_s : frame.at_s))) / (speed * lasts_ms(mark, speed));
+        if (share > 0 && share < 1 && found.length < MAX_PULSES) found.push([mark, share]);
+      }
+    }
+    return found;
+  }
+
+  paint(now) {
+    const { view } = this, chosen = view.selection.message, passing = this.passing(now);
+    const flights = view.isLive ? this.moveFlights(now) : [];
+    const blank = !passing.length && !flights.length && !view.player.hops.length && !chosen;
     if (blank && this.blank) return;
     const context = this.begin();
     this.blank = blank;
-    this.paintEmphasis(context, emphasis);
-    this.paintPath(context, now);
-    this.paintLines(context, now);
-    this.paintDots(context, now);
+    this.dots = [];
+    view.player.paint(context, this, now);
+    this.paintLines(context, passing.filter(([mark]) => mark.kind !== "message"));
+    this.paintMessages(context, passing.filter(([mark]) => mark.kind === "message" && mark !== chosen));
+    for (const one of flights) this.paintLarge(context, one.message, one.share, one.lane, flights.length <= MAX_NAMED);
+    if (chosen && chosen.id === undefined) this.paintLarge(context, chosen, 0.5, 0, true);
   }
 
-  ends(source, target) {
-    const a = this.at(source), b = this.at(target);
-    return a && b ? [...a, ...b] : null;
+  moveFlights(now) {
+    const ease = 1 - Math.exp(-clamp(now - (this.movedAt ?? 0), 1, 50) / 90);
+    this.movedAt = now;
+    for (const [id, one] of this.flights) {
+      one.share = Math.abs(one.wanted - one.share) < 0.004 ? one.wanted : one.share + (one.wanted - one.share) * ease;
+      if (one.share === 1) this.flights.delete(id);
+    }
+    return [...this.flights.values()];
   }
 
-  // Messages: a dot that flies, one path a color, for each change of style costs.
-  paintDots(context, now) {
-    const byColor = new Map();
-    for (const { mark, began, flight_ms } of this.live) {
-      if (mark.kind !== "message") continue;
+  // A dot with a tail; one path for each type, since each change of style costs.
+  paintMessages(context, passing) {
+    const byType = new Map(), size = this.stage.shown.nodes.size > MAX_LABELS ? 3 : 4;
+    for (const [mark, share] of passing) {
       const ends = this.ends(mark.source, mark.target);
       if (!ends) continue;
-      const share = Math.min(1, (now - began) / flight_ms);
-      const color = this.looks.messageColor(mark.label);
-      if (!byColor.has(color)) byColor.set(color, []);
-      byColor.get(color).push([ends, share, mark.ok]);
+      const look = this.looks.message(mark.label);
+      if (!byType.has(look)) byType.set(look, []);
+      byType.get(look).push([mark, shortened(ends, this.radius(mark.source), this.radius(mark.target)), mark.ok ? share : Math.min(share, 0.6)]);
     }
-    for (const [color, some] of byColor) this.paintFlights(context, color, some);
-  }
-
-  paintFlights(context, color, some) {
-    context.strokeStyle = context.fillStyle = color;
-    context.lineWidth = 1.5;
-    context.globalAlpha = 0.45;
-    context.beginPath();
-    for (const [[x1, y1, x2, y2], share] of some) {
-      const back = Math.max(0, share - 0.18);
-      context.moveTo(x1 + (x2 - x1) * back, y1 + (y2 - y1) * back);
-      context.lineTo(x1 + (x2 - x1) * share, y1 + (y2 - y1) * share);
-    }
-    context.stroke();
-    context.globalAlpha = 1;
-    context.beginPath();
-    for (const [[x1, y1, x2, y2], share, ok] of some) {
-      const stop = ok ? share : Math.min(share, 0.6);
-      const x = x1 + (x2 - x1) * stop, y = y1 + (y2 - y1) * stop;
-      if (ok || share < 0.6) {
-        context.moveTo(x + 3, y);
-        context.arc(x, y, 3, 0, 7);
-      } else {
-        context.rect(x - 5, y - 1, 10, 2);
-        context.rect(x - 1, y - 5, 2, 10);
-      }
-    }
-    context.fill();
-  }
-
-  // Steps of lookups and tellings of rumors: lines that fade.
-  paintLines(context, now) {
-    for (const { mark, began, lasts_ms } of this.live) {
-      if (mark.kind === "message") continue;
-      const ends = this.ends(mark.source, mark.target);
-      if (!ends) continue;
-      const share = (now - began) / lasts_ms;
-      context.globalAlpha = Math.max(0, 1 - share);
-      context.strokeStyle = mark.ok ? (mark.kind === "step" ? this.looks.hopColor(2) : "#cc3311") : this.looks.colors.failed;
-      context.lineWidth = 2.5;
-      context.setLineDash(mark.ok ? [] : [5, 4]);
-      line(context, ends);
+    for (const [{ color, shape, isOther }, some] of [...byType].sort(([a], [b]) => b.isOther - a.isOther)) {
+      Object.assign(context, { strokeStyle: color, fillStyle: color, lineWidth: isOther ? 1 : 1.5, globalAlpha: 0.45 });
       context.beginPath();
-      context.arc(ends[2], ends[3], 5 + 9 * share, 0, 7);
+      for (const [, ends, share] of some) {
+        context.moveTo(...between(ends, Math.max(0, share - 0.14)));
+        context.lineTo(...between(ends, share));
+      }
+      context.stroke();
+      context.globalAlpha = 1;
+      context.beginPath();
+      for (const [message, ends, share] of some) {
+        const [x, y] = between(ends, share);
+        outline(context, message.ok || share < 0.6 ? shape : "cross", x, y, isOther ? 2.5 : size);
+        this.dots.push({ message, x, y });
+      }
+      context.fill();
+    }
+  }
+
+  // A message that stands still, to be clicked: beside its line, with an arrowhead.
+  paintLarge(context, message, share, lane, isNamed) {
+    const ends = this.ends(message.source, message.target), chosen = this.view.selection.message;
+    if (!ends) return;
+    const { color, shape } = this.looks.message(message.label), { inks } = this.looks;
+    const isChosen = chosen === message || (message.id !== undefined && chosen?.id === message.id);
+    const angle = Math.atan2(ends[3] - ends[1], ends[2] - ends[0]), aside = 12 * lane * Math.sin(Math.PI * share);
+    const [along, over] = between(ends, share), [x, y] = [along - Math.sin(angle) * aside, over + Math.cos(angle) * aside];
+    Object.assign(context, { strokeStyle: color, fillStyle: color, lineWidth: isChosen ? 3 : 1.5, globalAlpha: isChosen ? 0.9 : 0.5 });
+    line(context, shortened(ends, this.radius(message.source), this.radius(message.target)));
+    context.globalAlpha = 1;
+    arrowhead(context, x + 16 * Math.cos(angle), y + 16 * Math.sin(angle), angle, 7);
+    context.beginPath();
+    outline(context, message.ok === false ? "cross" : shape, x, y, isChosen ? 8 : 6.5);
+    Object.assign(context, { strokeStyle: isChosen ? inks.ink : inks.paper, lineWidth: 4 });
+    context.stroke();
+    context.fill();
+    Object.assign(context, { font: `600 11px ${FONT}`, textAlign: "center" });
+    if (isNamed || isChosen) this.write(context, message.label, x, y - 16);
+    this.dots.push({ message, x, y });
+  }
+
+  // Requests of lookups and first receptions of rumors: lines that fade.
+  paintLines(context, passing) {
+    for (const [mark, share] of passing) {
+      const ends = this.ends(mark.source, mark.target);
+      if (!ends) continue;
+      Object.assign(context, { globalAlpha: 0.8 * (1 - share), lineWidth: 2, strokeStyle: mark.ok ? this.looks.inks.accent : this.looks.colors.failed });
+      context.setLineDash(mark.ok ? [] : [5, 4]);
+      line(context, shortened(ends, this.radius(mark.source), this.radius(mark.target)));
+      context.beginPath();
+      context.arc(ends[2], ends[3], this.radius(mark.target) + 9 * share, 0, 7);
       context.stroke();
     }
     context.globalAlpha = 1;
     context.setLineDash([]);
   }
 
-  paintPath(context, now) {
-    for (const hop of this.path) {
-      const ends = this.ends(hop.source, hop.target);
-      if (!ends || now < hop.began) continue;
-      const share = Math.min(1, (now - hop.began) / hop.lasts_ms);
-      hop.moving = share < 1;
-      const [x1, y1] = ends, [bent_x, bent_y] = this.bend(ends);
-      const [x, y] = this.along(ends, share);
-      context.strokeStyle = context.fillStyle = hop.ok ? this.looks.hopColor(hop.depth) : this.looks.colors.failed;
-      context.lineWidth = 3;
-      context.setLineDash(hop.ok ? [] : [5, 4]);
-      context.beginPath();
-      context.moveTo(x1, y1);
-      context.quadraticCurveTo(x1 + (bent_x - x1) * share, y1 + (bent_y - y1) * share, x, y);
-      context.stroke();
-      context.setLineDash([]);
-      if (hop.moving) {
-        context.beginPath();
-        context.arc(x, y, 5, 0, 7);
-        context.fill();
-      }
+  // The message nearest to a point, if one is within reach.
+  hit({ x, y }, reach = REACH_PX) {
+    let found = null;
+    for (const dot of this.dots) {
+      const far = Math.hypot(dot.x - x, dot.y - y);
+      if (far <= reach) [found, reach] = [dot.message, far];
     }
-    for (const hop of this.path) this.paintNumber(context, hop);
-    const key = this.key && this.at(THE_KEY);
-    if (key) this.paintKey(context, key);
-  }
-
-  // Where a hop is drawn to: inward on a circle, as in stills, or neighbors hide it.
-  bend([x1, y1, x2, y2]) {
-    const [middle_x, middle_y] = this.toPage({ x: 0, y: 0 }), rim = SCALE * this.scale;
-    const isOnRim = (x, y) => Math.abs(Math.hypot(x - middle_x, y - middle_y) - rim) < 1;
-    const isRound = isOnRim(x1, y1) && isOnRim(x2, y2);
-    const bend = isRound ? BEND * Math.min(1, Math.hypot(x2 - x1, y2 - y1) / rim) : 0;
-    const x = (x1 + x2) / 2, y = (y1 + y2) / 2;
-    return [x + (middle_x - x) * bend, y + (middle_y - y) * bend];
-  }
-
-  // A point of its way.
-  along(ends, share) {
-    const [x1, y1, x2, y2] = ends, [x, y] = this.bend(ends), left = 1 - share;
-    const mix = (from, by, to) => left * left * from + 2 * left * share * by + share * share * to;
-    return [mix(x1, x, x2), mix(y1, y, y2)];
-  }
-
-  paintKey(context, at) {
-    const [x, y] = this.beyondNames(at);
-    context.strokeStyle = this.looks.colors.key;
-    context.lineWidth = 3;
-    line(context, [x - 7, y - 7, x + 7, y + 7]);
-    line(context, [x - 7, y + 7, x + 7, y - 7]);
-  }
-
-  // The names of a circle's nodes stand where its key would be: it moves outward.
-  beyondNames([x, y]) {
-    const [middle_x, middle_y] = this.toPage({ x: 0, y: 0 });
-    const far = Math.hypot(x - middle_x, y - middle_y), rim = SCALE * this.scale;
-    if (Math.abs(far - KEY_AWAY * rim) > 1) return [x, y];
-    const [across, down] = [(x - middle_x) / far, (y - middle_y) / far];
-    const out = Math.max(far, rim + 24 + 26 * Math.abs(across));
-    return [middle_x + across * out, middle_y + down * out];
-  }
-
-  paintNumber(context, hop) {
-    const ends = this.ends(hop.source, hop.target);
-    if (!ends || hop.moving) return;
-    const [x, y] = this.along(ends, 0.72);
-    context.fillStyle = "#ffffff";
-    context.strokeStyle = hop.ok ? this.looks.hopColor(hop.depth) : this.looks.colors.failed;
-    context.lineWidth = 1.5;
-    context.beginPath();
-    context.arc(x, y, 8, 0, 7);
-    context.fill();
-    context.stroke();
-    context.fillStyle = "#222222";
-    context.font = "10px system-ui, sans-serif";
-    context.textAlign = "center";
-    context.textBaseline = "middle";
-    context.fillText(String(hop.number), x, y + 0.5);
-  }
-
-  // The edges of the node that is looked at, drawn over all others.
-  paintEmphasis(context, emphasis) {
-    context.lineWidth = 1.5;
-    for (const [color, pairs] of emphasis) {
-      context.strokeStyle = color;
-      context.beginPath();
-      for (const [a, b] of pairs) {
-        const ends = this.ends(a, b);
-        if (!ends) continue;
-        context.moveTo(ends[0], ends[1]);
-        context.lineTo(ends[2], ends[3]);
-      }
-      context.stroke();
-    }
+    return found;
   }
 }
 
-// Names: outward of their dots, only where there is room, and above all lines.
-class Names extends Layer {
-  paint() {
-    const { shown, marked } = this.stage;
-    const names = shown.nodes.size <= MOST_LABELS ? [...shown.nodes.keys()] : [];
-    const first = [marked.selected, marked.hovered].filter((name) => shown.nodes.has(name));
-    const context = this.begin();
-    context.font = "11px system-ui, sans-serif";
-    context.textBaseline = "middle";
-    context.fillStyle = "#222222";
-    context.strokeStyle = "#ffffff";
-    context.lineWidth = 3;
-    const taken = [];
-    for (const name of new Set([...first, ...names])) this.name(context, name, taken, first.includes(name));
-  }
+const between = ([x1, y1, x2, y2], share) => [x1 + (x2 - x1) * share, y1 + (y2 - y1) * share];
 
-  name(context, name, taken, always) {
-    const { x, y } = this.stage.at(name);
-    const far = Math.hypot(x, y) || 1;
-    const [across, down] = [x / far, y / far];
-    const away = (this.stage.network.body.nodes[name].options.size ?? 5) * this.scale + 6;
-    const wide = context.measureText(name).width;
-    const [left, top] = this.at(name);
-    const begin = left + across * away - (across < -0.2 ? wide : across > 0.2 ? 0 : wide / 2);
-    const box = { left: begin, right: begin + wide, y: top + down * (away + 4) };
-    const isHit = (other) => box.left < other.right && other.left < box.right && Math.abs(box.y - other.y) < 11;
-    if (!always && taken.some(isHit)) return;
-    taken.push(box);
-    context.strokeText(name, begin, box.y);
-    context.fillText(name, begin, box.y);
+// Corners for a radius of 1. Types differ in shape as well as in color.
+const CORNERS = {
+  square: [[-0.9, -0.9], [0.9, -0.9], [0.9, 0.9], [-0.9, 0.9]],
+  diamond: [[0, -1.3], [1.3, 0], [0, 1.3], [-1.3, 0]],
+  triangle: [[0, -1.3], [1.25, 0.9], [-1.25, 0.9]],
+  cross: [[-1, -1.5], [0, -0.5], [1, -1.5], [1.5, -1], [0.5, 0], [1.5, 1], [1, 1.5], [0, 0.5], [-1, 1.5], [-1.5, 1], [-0.5, 0], [-1.5, -1]],
+};
+
+function outline(context, shape, x, y, radius) {
+  if (shape === "dot") {
+    context.moveTo(x + radius, y);
+    return context.arc(x, y, radius, 0, 7);
   }
+  const corners = CORNERS[shape];
+  context.moveTo(x + radius * corners.at(-1)[0], y + radius * corners.at(-1)[1]);
+  for (const [across, down] of corners) context.lineTo(x + radius * across, y + radius * down);
 }
 
-function line(context, [x1, y1, x2, y2]) {
+function arrowhead(context, x, y, angle, size) {
   context.beginPath();
-  context.moveTo(x1, y1);
-  context.lineTo(x2, y2);
-  context.stroke();
+  context.moveTo(x, y);
+  for (const turn of [-0.5, 0.5]) context.lineTo(x - size * Math.cos(angle + turn), y - size * Math.sin(angle + turn));
+  context.fill();
 }

@@ -34,26 +34,40 @@ function box(text, checked, act, swatch) {
   return make("label", { className: "p2p-box" }, input, mark, make("span", { textContent: text }));
 }
 
-// A slider with its value written beside it; `act` hears of it when it is let go.
-function slider(text, { min, max, step, value, shown }, act) {
-  const output = make("output", { textContent: shown(value) });
-  const input = make("input", { type: "range", min, max, step, value, "aria-label": text,
-    oninput: () => {
-      output.textContent = shown(Number(input.value));
-      input.setAttribute("aria-valuetext", output.textContent);
-    },
-    onchange: () => act(Number(input.value)) });
-  input.setAttribute("aria-valuetext", shown(value));
-  return make("label", { className: "p2p-slider" }, make("span", { textContent: text }), input, output);
+// A slider from 0 with its value beside it; `act` is called when it is released.
+function slider(text, max, step, shown, act) {
+  const output = make("span");
+  const write = (value) => input.setAttribute("aria-valuetext", output.textContent = shown(value));
+  const input = make("input", { type: "range", min: 0, max, step, "aria-label": text,
+    oninput: () => write(input.value), onchange: () => act(Number(input.value)) });
+  const label = make("label", { className: "p2p-slider" }, make("span", { textContent: text }), input, output);
+  label.show = (value) => write(input.value = value);
+  return label;
 }
 
-// The little picture of a row of the legend.
+function section(title, open, ...children) {
+  return make("details", { open }, make("summary", { textContent: title }), ...children);
+}
+
+// The little picture of a row of the legend; `mark` is one or more words of the style sheet.
 function swatch(mark, color) {
-  const names = { dot: 1, square: 1, diamond: 1, triangle: 1, triangleDown: 1, hexagon: 1, star: 1, ghost: 1, pulse: 1, sizes: 1, ramp: 1, cross: 1, line: 1, dash: 1 };
-  const element = make("span", { className: `p2p-mark p2p-mark-${mark in names ? mark : "dot"}`, "aria-hidden": "true" });
-  if (mark === "ramp") element.style.background = `linear-gradient(to right, ${color})`;
-  else element.style.setProperty("--fill", color);
+  const className = ["p2p-mark", ...mark.split(" ").map((word) => `p2p-mark-${word}`)].join(" ");
+  const element = make("span", { className, "aria-hidden": "true" });
+  element.style.setProperty("--fill", color.includes(",") ? `linear-gradient(to right, ${color})` : color);
   return element;
 }
 
+function setText(element, text) {
+  if (element.textContent !== text) element.textContent = text;
+}
+
+// Whether a value differs from the one that this owner gave last time.
+function hasChanged(owner, value) {
+  const before = owner.shown;
+  owner.shown = JSON.stringify(value);
+  return owner.shown !== before;
+}
+
 const seconds = (value) => `${value.toFixed(value < 100 ? 2 : 1)} s`;
+const precise = (value) => `${value.toFixed(3)} s`;
+const milliseconds = (value) => `${Number((1000 * value).toFixed(1))} ms`;

@@ -1,101 +1,212 @@
-// Controls: what colors, sizes and filters the picture, and what befalls the cluster.
+// Controls: the heading, the toolbar, and the sections of the side panel that are always there.
 
-class Controls {
+class Header {
+  constructor(view) {
+    const { about, port } = view;
+    this.view = view;
+    this.protocol = choice("Protocol", [], "", () => this.switch());
+    this.backend = choice("Runs on", [["", "real sockets"], ["yes", "virtual time"]], "", () => this.switch());
+    const theme = port.isPage ? button("◐", "Switch between light and dark", () => view.theme.toggle(), { "aria-label": "Switch theme", className: "p2p-icon" }) : null;
+    this.badge = make("span", { className: "p2p-badge" });
+    const title = make("div", { className: "p2p-title" }, make(port.isPage ? "h1" : "h2", { textContent: about.title }), this.badge);
+    this.element = make("header", { className: "p2p-head" }, title,
+      make("div", { className: "p2p-row" }, this.protocol, this.backend, theme),
+      about.summary ? make("p", { textContent: about.summary }) : null);
+    if (port.isPage) document.title = `${about.title} · p2pkit`;
+  }
+
+  update() {
+    const { menu, live, virtual, sockets } = this.view.about;
+    this.protocol.hidden = this.backend.hidden = !menu || !live;
+    this.badge.hidden = Boolean(menu) && live;
+    setText(this.badge, !live ? "recording" : virtual ? "virtual time" : sockets ? "real sockets" : "capture");
+    if (!menu || this.pending || !hasChanged(this, [menu, virtual])) return;
+    fillChoice(this.protocol.control, Object.entries(menu.titles), menu.current);
+    this.backend.control.value = virtual ? "yes" : "";
+  }
+
+  // Arrow keys change a select at every step, so only the last choice is started.
+  switch() {
+    clearTimeout(this.pending);
+    const pending = this.pending = setTimeout(async () => {
+      const { view, protocol: { control } } = this;
+      view.say(`Starting ${control.selectedOptions[0].textContent}…`);
+      await view.command("switch", { protocol: control.value, virtual: Boolean(this.backend.control.value) });
+      if (this.pending === pending) this.pending = this.shown = null;
+      view.chrome();
+    }, 400);
+  }
+}
+
+class Toolbar {
   constructor(view) {
     this.view = view;
-    this.kindsShown = "";
-    this.namesShown = "";
-    this.element = make("div", { className: "p2p-bar", role: "group", "aria-label": "What the picture shows" });
+    this.node = choice("Node", [], "", (name) => view.select(name || null));
+    this.buttons = {
+      add: button("Add node", "Start a new node and let it join", () => view.command("add")),
+      partition: button("Partition…", "Select nodes and separate them from the others", () => view.picker.toggle()),
+      heal: button("Heal", "Remove every partition, and restore every link", () => view.command("heal")),
+      work: button("", "The scene's own operations", () => view.command("work", { on: !view.about.is_working })),
+      python: button("Copy as Python", "Copy a notebook cell that repeats this run", () => view.history.copy(), { className: "p2p-last" }),
+    };
+    this.element = make("div", { className: "p2p-bar", role: "group", "aria-label": "Cluster" }, this.node, ...Object.values(this.buttons));
   }
 
-  build() {
-    const { settings } = this.view;
-    const quantities = Object.entries(QUANTITIES);
-    const sizes = [["", "all the same"], ...quantities.filter(([name]) => name !== "state")];
-    this.color = choice("Color by", quantities, settings.color_by, (value) => this.view.set({ color_by: value }));
-    this.size = choice("Size by", sizes, settings.size_by ?? "", (value) => this.view.set({ size_by: value || null }));
-    this.dead = box("show dead nodes", settings.show_dead, (on) => this.view.set({ show_dead: on }));
-    this.node = choice("Node", [["", "none"]], "", (value) => this.view.select(value || null));
-    this.kinds = make("fieldset", { className: "p2p-kinds" }, make("legend", { textContent: "Edges" }));
-    this.physics = box("springs", false, (on) => this.view.stage.setPhysics(on));
-    const fit = button("Fit", "Show the whole overlay", () => { this.view.isMoved = false; this.view.stage.fit(); });
-    this.tidy = button("Tidy", "Lay the overlay out anew", () => this.view.command("tidy", {}));
-    this.element.append(this.color, this.size, this.node, this.kinds, this.dead, this.physics, fit, this.tidy);
+  update() {
+    const { about, scene, film, selection, picker } = this.view;
+    for (const [name, one] of Object.entries(this.buttons)) one.hidden = !about.can.includes(name);
+    setText(this.buttons.work, about.is_working ? "Pause workload" : "Resume workload");
+    this.buttons.partition.setAttribute("aria-pressed", String(picker.isOn));
+    this.buttons.heal.classList.toggle("p2p-primary", film.latest.faults().length > 0);
+    const names = [...scene.nodes.values()].map(({ name, state }) => [name, state === "alive" ? name : `${name} (${STATES[state]})`]);
+    if (hasChanged(this, names)) fillChoice(this.node.control, [["", "none"], ...names.sort(([a], [b]) => (a < b ? -1 : 1))], "");
+    this.node.control.value = selection.node ?? "";
+  }
+}
+
+// A form for each action that the protocol declares.
+class Actions {
+  constructor(view) {
+    this.view = view;
+    this.menus = [];
+    this.where = make("p", { className: "p2p-note" });
+    this.element = section("Actions", true, ...(view.about.actions ?? []).map((action) => this.form(action)), this.where);
   }
 
-  // Follow what is there and what is set, wherever it was set.
-  update(scene) {
-    const { settings, stage, about } = this.view;
-    this.color.querySelector("select").value = settings.color_by;
-    this.size.querySelector("select").value = settings.size_by ?? "";
-    this.dead.querySelector("input").checked = settings.show_dead;
-    this.tidy.hidden = !about.can.includes("tidy");
-    this.physics.hidden = scene.nodes.size > 100;
-    this.updateNodes(scene);
-    this.updateKinds(scene);
-    const select = this.node.querySelector("select");
-    if (document.activeElement !== select) select.value = settings.selected ?? "";
-    stage.marked.selected = settings.selected;
+  form({ name, label, help, fields }) {
+    const inputs = fields.map((field) => this.input(field, `${label}: ${field.name.replaceAll("_", " ")}`));
+    const submit = (event) => {
+      event.preventDefault();
+      const given = inputs.map((input, i) => [fields[i].name, input.type === "checkbox" ? String(input.checked) : input.value]);
+      this.run(name, Object.fromEntries(given.filter(([, value], i) => value || fields[i].type === "text")));
+    };
+    const labeled = inputs.map((input, i) => make("label", {}, make("span", { textContent: fields[i].name.replaceAll("_", " ") }), input));
+    return make("form", { className: "p2p-action", onsubmit: submit, title: help },
+      make("button", { textContent: label }), make("div", {}, ...labeled));
   }
 
-  updateNodes(scene) {
-    const names = [...scene.nodes.values()].map((node) => [node.name, node.state === "alive" ? node.name : `${node.name}, ${node.state}`]);
-    const text = names.map((pair) => pair[1]).join();
-    if (text === this.namesShown) return;
-    this.namesShown = text;
-    const select = this.node.querySelector("select");
-    fillChoice(select, [["", "none"], ...names.sort((a, b) => (a[0] < b[0] ? -1 : 1))], select.value);
+  input({ type, default: usual, choices }, label) {
+    const properties = { "aria-label": label };
+    if (type === "boolean") return make("input", { type: "checkbox", checked: Boolean(usual), ...properties });
+    if (type !== "choice" && type !== "node") {
+      const kind = type === "text" ? { type: "text", maxLength: 2000 } : { type: "number", step: type === "integer" ? 1 : "any" };
+      return make("input", { ...kind, value: usual ?? "", autocomplete: "off", ...properties });
+    }
+    const select = make("select", properties);
+    if (type === "node") this.menus.push(select);
+    else fillChoice(select, choices.map((one) => [one, one]), usual ?? choices[0]);
+    return select;
   }
 
-  updateKinds(scene) {
-    const { settings, looks } = this.view;
-    const kinds = scene.kinds();
-    looks.kindOrder = [...looks.kindOrder, ...kinds.filter((kind) => !looks.kindOrder.includes(kind))];
-    const text = JSON.stringify([kinds, settings.kinds]);
-    if (text === this.kindsShown) return;
-    this.kindsShown = text;
-    const boxes = kinds.map((kind) => box(kind, this.view.isKindShown(kind), (on) => this.choose(kind, on), looks.kindColor(kind)));
-    this.kinds.replaceChildren(this.kinds.firstChild, ...boxes);
-    this.kinds.hidden = !kinds.length;
+  async run(action, values) {
+    const { view } = this, alive = view.film.latest.names("alive");
+    const node = view.selection.node ?? alive[Math.floor(Math.random() * alive.length)];
+    if (node === undefined) return view.say("No node is alive: restart one first.", true);
+    const answer = await view.command("act", { action, node, values });
+    const isWaiting = view.about.virtual && !view.about.is_running && view.said === answer.said;
+    if (answer.ok && isWaiting) view.say(`${answer.said}. Time is paused: press Step or Play.`);
   }
 
-  choose(kind, on) {
-    const all = this.view.scene.kinds();
-    const shown = all.filter((one) => (one === kind ? on : this.view.isKindShown(one)));
-    this.view.set({ kinds: shown.length === all.length ? null : shown });
+  update() {
+    const { about, selection, film } = this.view;
+    this.element.hidden = !about.can.includes("act") || !about.actions.length || Boolean(selection.link || selection.message);
+    setText(this.where, selection.node ? `These run at ${selection.node}.` : "These run at the selected node, or else at a random one.");
+    const names = this.menus.length ? film.latest.names() : [];
+    if (hasChanged(this, names)) for (const menu of this.menus) fillChoice(menu, names.map((one) => [one, one]), menu.value || names.at(-1));
+  }
+}
+
+class History {
+  constructor(view) {
+    this.view = view;
+    this.list = make("ol", { className: "p2p-history", tabIndex: 0, "aria-label": "What was done, the latest first" });
+    this.code = make("textarea", { readOnly: true, rows: 10, hidden: true, "aria-label": "Python cell", wrap: "off" });
+    this.element = section("History", true, this.code, this.list);
+  }
+
+  update() {
+    const { history = [], can } = this.view.about;
+    this.element.hidden = !history.length && this.code.hidden;
+    this.list.hidden = !history.length;
+    if (!hasChanged(this, [history, can])) return;
+    const hadFocus = this.list.contains(document.activeElement);
+    this.list.replaceChildren(...history.toReversed().map(({ at_s, text, ok, keep }) => {
+      const undo = keep !== null && can.includes("rewind")
+        ? button("Undo", "Rewind to just before this", () => this.view.rewind(at_s, keep), { "aria-label": `Undo: ${text}`, className: "p2p-small" }) : null;
+      return make("li", { className: ok ? "" : "p2p-error" }, make("span", { className: "p2p-when", textContent: seconds(at_s) }), make("span", { textContent: text }), undo);
+    }));
+    if (hadFocus) this.view.holder.focus();
+  }
+
+  async copy() {
+    const { view, code } = this, answer = await view.command("python");
+    if (!answer.ok) return;
+    Object.assign(code, { value: answer.value, hidden: false });
+    Object.assign(this.element, { open: true, hidden: false });
+    code.scrollIntoView({ block: "nearest" });
+    try {
+      await navigator.clipboard.writeText(answer.value);
+      view.say("Copied. Paste it into a notebook cell to repeat this run.");
+    } catch {
+      code.select();
+      view.say("The browser denied access to the clipboard. The cell is selected: copy it with Ctrl+C.");
+    }
   }
 }
 
 class Conditions {
   constructor(view) {
     this.view = view;
-    this.element = make("div", { className: "p2p-bar", role: "group", "aria-label": "What befalls the cluster" });
+    const command = (name, unit = 1) => (value) => view.command(name, { value: value / unit });
+    this.loss = slider("Packet loss", 100, 1, (value) => `${value} %`, command("loss", 100));
+    this.latency = slider("Latency", 500, 5, (ms) => `${ms} ms`, command("latency", 1000));
+    this.churn = slider("Churn", 60, 1, (rate) => `${rate}/min`, command("churn"));
+    this.element = section("Network", true, this.loss, this.latency, this.churn);
   }
 
-  build() {
-    const { can, link } = this.view.about;
-    const command = (name) => (value) => this.view.command(name, { value });
-    const percent = (value) => `${Math.round(value * 100)} %`;
-    if (can.includes("run")) this.buildTime();
-    if (can.includes("loss")) this.element.append(slider("Loss", { min: 0, max: 1, step: 0.01, value: link?.loss ?? 0, shown: percent }, command("loss")));
-    if (can.includes("latency")) this.element.append(slider("Latency", { min: 0, max: 500, step: 5, value: 1000 * (link?.latency_s ?? 0), shown: (ms) => `${ms} ms` }, (ms) => this.view.command("latency", { value: ms / 1000 })));
-    if (can.includes("churn")) this.element.append(slider("Churn", { min: 0, max: 60, step: 1, value: 0, shown: (rate) => (rate ? `${rate} a minute` : "none") }, command("churn")));
-    this.element.hidden = !this.element.children.length;
+  update() {
+    const { can, loss = 0, latency_s = 0, churn = 0 } = this.view.about;
+    this.element.hidden = !can.includes("loss");
+    if (!hasChanged(this, [loss, latency_s, churn])) return;
+    this.loss.show(Math.round(100 * loss));
+    this.latency.show(Math.round(1000 * latency_s));
+    this.churn.show(churn);
+  }
+}
+
+class Display {
+  constructor(view) {
+    this.view = view;
+    const quantities = Object.entries(QUANTITIES);
+    this.color = choice("Color by", quantities, "state", (value) => view.set({ color_by: value }));
+    this.size = choice("Size by", [["", "nothing"], ...quantities.slice(1)], "", (value) => view.set({ size_by: value || null }));
+    this.dead = box("Show dead nodes", true, (on) => view.set({ show_dead: on }));
+    this.kinds = make("fieldset", { className: "p2p-kinds" }, make("legend", { textContent: "Edges" }));
+    this.physics = box("Spring layout", false, (on) => view.stage.setPhysics(on));
+    const fit = button("Fit", "Show the whole overlay", () => { view.isMoved = false; view.stage.fit(); });
+    this.tidy = button("Tidy", "Lay the overlay out again", () => view.command("tidy"));
+    this.element = section("Display", false, this.color, this.size, this.kinds,
+      make("div", { className: "p2p-row" }, this.dead, this.physics), make("div", { className: "p2p-row" }, fit, this.tidy));
   }
 
-  // Virtual time passes only when somebody lets it.
-  buildTime() {
-    const run = button("Run time", "Let virtual time pass", () => this.view.command(this.isRunning ? "halt" : "run", {}), { className: "p2p-run" });
-    const step = button("Step one message", "Let virtual time pass until the next message has arrived", () => this.view.command("step", { messages: 1 }), { className: "p2p-step" });
-    const speed = slider("Speed", { min: -3, max: 2, step: 0.5, value: Math.log10(this.view.about.speed ?? 1), shown: (power) => `${figure(10 ** power)} times` }, (power) => this.view.command("speed", { value: 10 ** power }));
-    this.run = run;
-    this.element.append(run, step, speed);
+  update() {
+    const { settings, about, scene, looks } = this.view, kinds = scene.kinds();
+    this.color.control.value = settings.color_by;
+    this.size.control.value = settings.size_by ?? "";
+    this.dead.control.checked = settings.show_dead;
+    this.tidy.hidden = !about.can.includes("tidy");
+    this.physics.hidden = scene.nodes.size > 100;
+    this.kinds.hidden = !kinds.length;
+    if (hasChanged(this, [kinds, kinds.map((kind) => looks.kindColor(kind))])) {
+      this.boxes = new Map(kinds.map((kind) => [kind, box(kind, true, (on) => this.choose(kind, on), looks.kindColor(kind))]));
+      this.kinds.replaceChildren(this.kinds.firstChild, ...this.boxes.values());
+    }
+    for (const [kind, one] of this.boxes) one.control.checked = this.view.isKindShown(kind);
   }
 
-  update({ is_running }) {
-    this.isRunning = is_running;
-    if (!this.run) return;
-    this.run.textContent = is_running ? "Pause time" : "Run time";
-    this.run.setAttribute("aria-pressed", String(Boolean(is_running)));
+  choose(kind, on) {
+    const all = this.view.scene.kinds();
+    const shown = all.filter((one) => (one === kind ? on : this.view.isKindShown(one)));
+    this.view.set({ kinds: shown.length === all.length ? null : shown });
   }
 }

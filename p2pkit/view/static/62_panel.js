@@ -1,102 +1,202 @@
-// Panel: what a node holds and did, or what passes over an edge; and what can be done.
+// Panel: the selected node, link or message, and what can be done to it.
 
-const REFRESH_MS = 1000; // between two looks at a node whose panel is open
+const REFRESH_MS = 1000; // between two requests for the tables of a selected node
+const MAX_LISTED = 8; // messages in flight that are listed
+const NODE_COMMANDS = {
+  kill: ["Kill", "End it abruptly", ["alive", "paused"]],
+  pause: ["Freeze", "It keeps its state, and neither receives nor sends", ["alive"]],
+  resume: ["Resume", "Let it continue", ["paused"]],
+  restart: ["Restart", "Start it again with its saved state", ["alive", "dead"]],
+};
 
 class Panel {
   constructor(view) {
     this.view = view;
-    this.of = null; // {node} or {edge: [a, b]}
-    this.title = make("h3", { tabIndex: -1 });
-    this.buttons = make("div", { className: "p2p-buttons", role: "group", "aria-label": "What can be done to it" });
-    this.said = make("p", { className: "p2p-said", role: "status" });
-    this.body = make("div", { className: "p2p-body" });
-    const close = button("×", "Close", () => this.view.select(null), { className: "p2p-close", "aria-label": "Close" });
-    this.element = make("aside", { className: "p2p-panel", hidden: true, "aria-label": "Details" },
-      close, this.title, this.buttons, this.said, this.body);
+    this.title = make(view.port.isPage ? "h2" : "h3", { tabIndex: -1 });
+    this.facts = make("p", { className: "p2p-note" });
+    this.buttons = make("div", { className: "p2p-row" });
+    const close = button("×", "Close", () => { view.select(null); view.holder.focus(); }, { className: "p2p-close p2p-icon", "aria-label": "Close" });
+    this.head = make("div", { className: "p2p-panel", hidden: true }, close, this.title, this.facts, this.buttons);
+    this.tables = new Tables(view);
+    this.flights = new Tables(view);
   }
 
-  open(of) {
-    const same = JSON.stringify(of) === JSON.stringify(this.of);
-    this.of = of;
-    this.element.hidden = !of;
-    if (!of || same) return;
-    this.said.textContent = "";
-    this.body.replaceChildren();
-    this.buttonsFor = "";
+  open() {
+    const { selection } = this.view;
+    this.head.hidden = !selection.node && !selection.link && !selection.message;
+    if (!hasChanged(this, selection)) return;
+    this.view.side.scrollTop = 0;
+    this.view.point([]);
+    this.tables.show([], true);
     this.update();
     this.refresh();
   }
 
   update() {
-    if (!this.of) return;
-    if (this.of.edge) return this.updateEdge();
-    const { scene, about } = this.view;
-    const node = scene.nodes.get(this.of.node);
-    if (!node) return this.open(null);
-    this.title.textContent = `${node.name}, ${node.state}${node.role ? `, ${node.role}` : ""}`;
-    const state = `${node.name} ${node.state} ${about.can} ${about.live}`;
-    if (state === this.buttonsFor) return;
-    this.buttonsFor = state;
-    this.buttons.replaceChildren(...this.actions(node).filter(([name]) => about.can.includes(name))
-      .map(([name, text]) => button(text, `${text}: ${node.name}`, () => this.act(name), { className: `p2p-do-${name}` })));
+    const { selection: { node, link, message }, about, isLive } = this.view;
+    if (node) this.updateNode(node);
+    else if (link) this.updateLink(...link);
+    else if (message) this.updateMessage(message);
+    const flights = isLive && about.live && !about.is_running ? about.flights ?? [] : [];
+    const rows = flights.slice(0, MAX_LISTED).map((one) => ({
+      cells: [one.label, `${one.source} → ${one.target}`, milliseconds(one.arrives_s - about.now_s)], nodes: [one.source, one.target], message: one,
+    }));
+    this.flights.show(rows.length ? [{ title: "In flight", columns: ["type", "link", "arrives in"], rows, more: flights.length - rows.length }] : [], true);
   }
 
-  actions(node) {
-    if (!this.view.about.live || node.state === "foreign") return [];
-    if (node.state === "dead") return [["restart", "Restart"]];
-    if (node.state === "paused") return [["resume", "Resume"], ["kill", "Kill"]];
-    return [["kill", "Kill"], ["pause", "Pause"], ["restart", "Restart"], ["lookup", "Look up a random key"], ["publish", "Publish"]];
+  // Focus stays in the panel when the button that has it goes away.
+  setButtons(key, build) {
+    if (!hasChanged(this.buttons, [key, this.view.about.can])) return;
+    const hadFocus = this.buttons.contains(document.activeElement);
+    this.buttons.replaceChildren(...build().filter(Boolean));
+    if (hadFocus) (this.buttons.querySelector("button") ?? this.title).focus();
   }
 
-  updateEdge() {
-    const [a, b] = this.of.edge;
-    this.title.textContent = `${a} and ${b}`;
-    this.buttons.replaceChildren();
+  button(name, text, title, args) {
+    return this.view.about.can.includes(name) && button(text, title, async () => {
+      await this.view.command(name, typeof args === "function" ? args() : args);
+      this.refresh();
+    }, { className: `p2p-do-${name}` });
   }
 
-  async act(name) {
-    this.said.textContent = "…";
-    const answer = await this.view.command(name, { node: this.of.node }, true);
-    this.said.textContent = answer.ok ? answer.said || "Done." : answer.error;
-    this.refresh();
+  updateNode(name) {
+    const { view } = this, node = view.scene.nodes.get(name);
+    setText(this.title, node ? `${name}, ${STATES[node.state]}${node.role ? `, ${node.role}` : ""}` : name);
+    setText(this.facts, node ? `id ${node.id} · ${node.address}` : "There is no such node at this moment.");
+    const state = view.film.latest.nodes.get(name)?.state ?? "foreign", others = view.film.latest.names().filter((one) => one !== name);
+    this.setButtons([name, state, others.length], () => [
+      ...Object.entries(NODE_COMMANDS).map(([command, [text, title, states]]) => states.includes(state) && this.button(command, text, title, { node: name })),
+      state !== "foreign" && view.about.can.includes("traffic") &&
+        choice("Link to", [["", "…"], ...others.map((one) => [one, one])], "", (other) => view.select(`${name} ${other}`)),
+    ]);
+  }
+
+  updateLink(a, b) {
+    const fault = this.view.scene.faults().filter(isLinkFault).find(({ groups }) => pairKey(...groups.flat()) === pairKey(a, b));
+    setText(this.title, `Link between ${a} and ${b}`);
+    setText(this.facts, !fault ? "" : fault.latency_s === null ? "This link is cut." : `This link has a latency of ${milliseconds(fault.latency_s)}.`);
+    this.setButtons([a, b], () => {
+      const latency = make("input", { type: "number", min: 0, max: 10000, value: 500, "aria-label": "Latency of this link in ms" });
+      return [
+        this.button("link", "Cut", "Drop everything between these two nodes", { a, b, cut: true }),
+        this.button("link", "Restore", "Remove this link's fault", { a, b }),
+        this.view.about.can.includes("link") && make("span", { className: "p2p-row" },
+          this.button("link", "Slow", "Set the latency of this link", () => ({ a, b, latency_s: latency.value ? latency.value / 1000 : "" })), "to", latency, "ms"),
+      ];
+    });
+  }
+
+  updateMessage(message) {
+    const { view } = this, { id, label, source, target, at_s, took_s, ok } = message;
+    const flight = view.about.flights?.find((one) => one.id === id);
+    setText(this.title, `${label}: ${source} → ${target}`);
+    if (id !== undefined) setText(this.facts, flight ? `In flight; arrives at ${precise(flight.arrives_s)}.` : "No longer in flight.");
+    else setText(this.facts, `At ${precise(at_s)}${!ok ? "; it was lost" : took_s ? `; it took ${milliseconds(took_s)}` : ""}.`);
+    this.setButtons([id, at_s, Boolean(flight)], () => [
+      flight && this.button("drop", "Drop", flight.is_stream ? "Lose it: TCP retransmits it, and those behind it wait" : "Lose it", { id }),
+      took_s > 0 && view.about.can.includes("rewind") &&
+        button("Rewind to this message", "Go back to when it was in flight", () => view.rewind(at_s + took_s / 2)),
+    ]);
   }
 
   async refresh() {
-    const { of, view } = this;
-    if (!of || !view.about.live || this.asking) return this.offline();
-    this.asking = true;
-    const name = of.node ? "details" : "traffic";
-    const answer = await view.command(name, of.node ? { node: of.node } : { a: of.edge[0], b: of.edge[1] }, true);
-    this.asking = false;
-    if (this.of !== of) return this.refresh();
-    if (answer.ok) this.show(answer.value);
-    else this.said.textContent = answer.error;
+    const { view } = this, { selection } = view;
     clearTimeout(this.timer);
-    this.timer = setTimeout(() => this.view.isVisible && this.refresh(), REFRESH_MS);
+    if (this.head.hidden || this.isAsking) return;
+    this.isAsking = true;
+    const sections = await this.sections(selection);
+    this.isAsking = false;
+    if (JSON.stringify(selection) !== JSON.stringify(view.selection)) return void this.refresh();
+    this.tables.show(sections);
+    if (view.about.live && !selection.message) this.timer = setTimeout(() => view.isVisible && this.refresh(), REFRESH_MS);
   }
 
-  offline() {
-    const node = this.of?.node && this.view.scene.nodes.get(this.of.node);
-    if (!node || this.view.about.live) return;
-    const rows = { id: node.id, address: node.address, ...node.quantities };
-    this.show([["Counters", Object.entries(rows).map((row) => row.map(String))]]);
+  async sections({ node, link, message }) {
+    const { view } = this, { about, saved } = view;
+    const ask = async (name, args) => {
+      const answer = await view.ask(name, args);
+      return answer.ok ? answer.value : { note: answer.error };
+    };
+    const listed = (value) => (Array.isArray(value) ? value : [value]);
+    if (link) return about.live ? listed(await ask("traffic", { a: link[0], b: link[1] })) : [];
+    if (message) {
+      const { frame, index } = message;
+      const content = message.hex !== undefined ? message : about.live ? await ask("message", { frame, index }) : saved.contents?.[`${frame} ${index}`];
+      return contentSections(content ?? { note: "The recording does not hold the content of this message." });
+    }
+    const shown = view.scene.nodes.get(node);
+    if (!shown || shown.state === "foreign") return [];
+    if (about.can.includes("details")) {
+      const past = view.isLive ? [] : [{ note: "These tables show the present, not the paused moment." }];
+      return [...past, ...listed(await ask("details", { node }))];
+    }
+    const tables = (saved.tables?.nodes[node] ?? []).map((one) => ({ ...one, title: `${one.title} at ${seconds(saved.tables.at_s)}` }));
+    const rows = Object.entries(shown.quantities).map(([name, value]) => ({ cells: [name.replace("_", " "), value.toLocaleString("en")] }));
+    return [...tables, { title: "Counters", columns: ["counter", "value"], rows }];
+  }
+}
+
+function contentSections({ fields, hex, size_bytes, note }) {
+  const sections = note ? [{ note }] : [];
+  if (hex === undefined) return sections;
+  const bytes = hex.match(/../g) ?? [], lines = [];
+  for (let at = 0; at < bytes.length; at += 8) {
+    const some = bytes.slice(at, at + 8), text = some.map((one) => parseInt(one, 16)).map((code) => (code > 31 && code < 127 ? String.fromCharCode(code) : "·"));
+    lines.push(`${at.toString(16).padStart(3, "0")}  ${some.join(" ").padEnd(23)}  ${text.join("")}`);
+  }
+  if (bytes.length < size_bytes) lines.push(`… and ${(size_bytes - bytes.length).toLocaleString("en")} more bytes`);
+  if (fields.length) sections.push({ title: "Fields", columns: ["field", "value"], rows: fields.map((cells) => ({ cells })) });
+  return [...sections, { title: `${size_bytes.toLocaleString("en")} bytes`, text: lines.join("\n") }];
+}
+
+// Sections of {note}, {title, text} or {title, columns, rows, more}. Pointing at a row
+// highlights its nodes. A section stays as it is while the pointer or the focus is in it.
+class Tables {
+  constructor(view) {
+    this.view = view;
+    this.element = make("div", { className: "p2p-body" });
+    this.parts = new Map(); // title -> element
+    this.folded = new Set(["Counters"]);
   }
 
-  // Sections of [title, rows or text]; what was unfolded stays so.
-  show(sections) {
-    const open = new Set([...this.body.querySelectorAll("details[open]")].map((one) => one.dataset.title));
-    const first = !this.body.children.length;
-    this.body.replaceChildren(...sections.map(([title, content], place) => {
-      const shown = typeof content === "string" ? make("pre", { textContent: content }) : this.table(content);
-      const details = make("details", { open: first ? place < 2 : open.has(title) }, make("summary", { textContent: title }), shown);
-      details.dataset.title = title;
-      return details;
+  show(sections, always = false) {
+    const before = this.parts;
+    this.parts = new Map(sections.map((one) => {
+      const key = one.title ?? one.note, element = before.get(key) ?? this.part(one);
+      const isUsed = !always && element.querySelector("tbody:hover, tbody:focus-within");
+      if (one.title && !isUsed && hasChanged(element, one)) this.fill(element, one);
+      return [key, element];
     }));
+    const elements = [...this.parts.values()], { children } = this.element;
+    if (elements.length !== children.length || elements.some((one, i) => one !== children[i])) this.element.replaceChildren(...elements);
   }
 
-  table(rows) {
-    if (!rows.length) return make("p", { textContent: "nothing yet" });
-    return make("table", {}, ...rows.map(([head, ...cells]) => make("tr", {},
-      make("th", { scope: "row", textContent: head }), ...cells.map((cell) => make("td", { textContent: cell })))));
+  part({ title, note }) {
+    if (!title) return make("p", { className: "p2p-note", textContent: note });
+    const element = section(title, !this.folded.has(title), make("div"));
+    element.addEventListener("toggle", () => this.folded[element.open ? "delete" : "add"](title));
+    return element;
+  }
+
+  fill(element, { text, columns, rows, more }) {
+    if (element.querySelector("tbody:hover, tbody:focus-within")) this.view.point([]);
+    if (text !== undefined) return element.lastChild.replaceChildren(make("pre", { textContent: text }));
+    if (!rows.length) return element.lastChild.replaceChildren(make("p", { className: "p2p-note", textContent: "Empty." }));
+    const head = make("tr", {}, ...columns.map((textContent) => make(textContent ? "th" : "td", { textContent })));
+    const table = make("table", {}, make("thead", {}, head), make("tbody", {}, ...rows.map((row) => this.row(row))));
+    return element.lastChild.replaceChildren(table, more ? make("p", { className: "p2p-note", textContent: `and ${more} more` }) : "");
+  }
+
+  row({ cells, nodes = [], message }) {
+    const { view } = this, row = make("tr", {}, ...cells.map((textContent) => make("td", { textContent })));
+    if (message) {
+      const open = () => { view.selectMessage(message); view.panel.title.focus(); };
+      row.firstChild.replaceChildren(button(cells[0], "Show its fields and bytes", open, { className: "p2p-link" }));
+    }
+    if (!nodes.length) return row;
+    Object.assign(row, { className: "p2p-points", tabIndex: message ? -1 : 0 });
+    for (const event of ["pointerenter", "focusin"]) row.addEventListener(event, () => view.point(nodes));
+    for (const event of ["pointerleave", "focusout"]) row.addEventListener(event, () => view.point([]));
+    return row;
   }
 }

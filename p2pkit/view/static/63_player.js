@@ -1,44 +1,43 @@
-// Player: a trace as an animation on the overlay, step by step or in its own time.
+// Player: a path on the overlay, step by step or in its own time, with a caption for each step.
 
 const SHORTEST_HOP_MS = 250;
+const MAX_NUMBERED = 40; // hops up to which each has its number on it
+const BEND = 0.45; // how far a hop bends toward the middle of a circle
+const KEY_AWAY = 1.16; // how far from the middle the key is, if nodes stand on a circle
 
 class Player {
   constructor(view) {
     this.view = view;
     this.hops = [];
-    this.title = make("span", { role: "status" });
-    const back = button("◀", "One step back", () => this.step(-1), { "aria-label": "One step back" });
-    const on = button("▶", "One step on", () => this.step(1), { "aria-label": "One step on", className: "p2p-hop" });
-    const again = button("Play again", "Play the path from its begin", () => this.begin());
-    const clear = button("Clear", "Take the path out of the picture", () => this.clear());
-    this.element = make("div", { className: "p2p-bar p2p-path", role: "group", "aria-label": "Path", hidden: true }, this.title, back, on, again, clear);
+    this.path = []; // the hops that are drawn, with their times on the page's clock
+    this.counter = make("span", { className: "p2p-badge" });
+    this.caption = make("span", { className: "p2p-told" });
+    const small = (text, title, act) => button(text, title, act, { "aria-label": title, className: "p2p-small" });
+    this.element = make("div", { className: "p2p-row p2p-path", role: "group", "aria-label": "Path", hidden: true },
+      small("‹", "Previous step of the path", () => this.step(-1)), small("›", "Next step of the path", () => this.step(1)),
+      this.counter, this.caption, small("Replay", "Replay the path", () => this.begin()), small("Clear", "Clear the path", () => this.clear()));
   }
+
+  get isBusy() { return this.path.some((hop) => hop.moving); }
 
   // A path without hops clears the last one.
   play({ hops, speed, title, step, key }) {
-    this.hops = hops;
-    this.view.pulses.key = key;
+    Object.assign(this, { hops, speed, title, key, path: [] });
     this.element.hidden = !hops.length;
-    this.view.stage.hasKey = Boolean(key);
-    if (!this.view.isMoved) this.view.stage.fit();
-    if (!hops.length) {
-      this.view.pulses.path = [];
-      return this.view.wake();
-    }
-    this.view.looks.deepest = Math.max(...hops.map((hop) => hop.depth || 1));
-    this.speed = speed;
-    this.name = title;
-    return step ? this.show(0) : this.begin();
+    this.view.looks.deepest = hops.reduce((most, hop) => Math.max(most, hop.depth), 1);
+    if (hops.length) step ? this.show(0) : this.begin();
+    this.view.labels.paint();
+    this.view.wake();
   }
 
   begin() {
     const now = performance.now();
-    const first_s = Math.min(...this.hops.map((hop) => hop.at_s));
-    this.count = this.hops.length;
-    this.view.pulses.path = this.hops.map((hop) => this.drawn(hop,
-      now + (1000 * (hop.at_s - first_s)) / this.speed,
-      Math.max((1000 * hop.took_s) / this.speed, SHORTEST_HOP_MS)));
-    this.say();
+    const first_s = this.hops.reduce((first, hop) => Math.min(first, hop.at_s), Infinity);
+    this.caption.removeAttribute("role"); // a screen reader could not keep up
+    this.path = this.hops.map((hop) => this.drawn(hop,
+      now + (1000 * (hop.at_s - first_s)) / this.speed, Math.max((1000 * hop.took_s) / this.speed, SHORTEST_HOP_MS)));
+    this.isStepping = false;
+    this.say(0);
     this.view.wake();
   }
 
@@ -46,37 +45,116 @@ class Player {
     return { ...hop, depth: hop.depth || 1, began, lasts_ms, moving: true };
   }
 
+  // From the end, a step forward starts over.
   step(by) {
-    this.show(Math.min(Math.max((this.count ?? 0) + by, 0), this.hops.length), by > 0);
+    this.show(this.count + by > this.hops.length ? 1 : Math.max(this.count + by, 0), by > 0);
   }
 
   show(count, moves) {
     const now = performance.now();
-    this.count = count;
-    this.view.pulses.path = this.hops.slice(0, count).map((hop, place) =>
-      this.drawn(hop, moves && place === count - 1 ? now : now - 1e6, 400));
-    this.say();
+    this.caption.setAttribute("role", "status");
+    this.path = this.hops.slice(0, count).map((hop, place) => this.drawn(hop, moves && place === count - 1 ? now : now - 1e6, 400));
+    this.isStepping = true;
+    this.say(count);
     this.view.wake();
   }
 
-  say() {
-    const last = this.hops[this.count - 1];
-    const where = last && this.count < this.hops.length ? `: ${last.source} to ${last.target}` : "";
-    this.title.textContent = `${this.name}: step ${this.count} of ${this.hops.length}${where}`;
+  say(count) {
+    const hop = this.hops[count - 1];
+    this.count = count;
+    setText(this.counter, `${this.title}: step ${count} of ${this.hops.length}`);
+    setText(this.caption, hop ? hop.caption || `${hop.source} to ${hop.target}` : "");
+  }
+
+  paint(context, layer, now) {
+    const begun = this.path.filter((hop) => now >= hop.began), { looks } = this.view;
+    if (!this.isStepping && this.path.length && begun.length !== this.count) this.say(begun.length);
+    const current = this.isStepping ? this.path.at(-1) : null;
+    for (const hop of begun) {
+      const ends = layer.ends(hop.source, hop.target), share = Math.min(1, (now - hop.began) / hop.lasts_ms);
+      hop.moving = share < 1;
+      context.globalAlpha = current && hop !== current ? 0.4 : 1;
+      if (ends) this.paintHop(context, layer, hop, ends, share);
+    }
+    context.globalAlpha = 1;
+    for (const name of current?.returned ?? []) layer.ring(context, name, this.color(current), 2.5, [4, 3]);
+    for (const hop of begun.length <= MAX_NUMBERED ? begun : []) this.paintNumber(context, layer, hop);
+    const key = this.hops.length && this.key && layer.at(THE_KEY);
+    if (!key) return;
+    context.fillStyle = looks.colors.key;
+    context.beginPath();
+    outline(context, "cross", ...this.beyondNames(layer, key), 5);
+    context.fill();
+  }
+
+  color(hop) {
+    return hop.ok ? this.view.looks.hopColor(hop.depth) : this.view.looks.colors.failed;
+  }
+
+  paintHop(context, layer, hop, ends, share) {
+    const [x1, y1, x2, y2] = ends, [bent_x, bent_y] = this.bend(layer, ends);
+    const reach = share * Math.max(0.5, 1 - (layer.radius(hop.target) + 3) / Math.hypot(x2 - x1, y2 - y1));
+    const [x, y] = this.along(layer, ends, reach), by = between([x1, y1, bent_x, bent_y], reach);
+    context.strokeStyle = context.fillStyle = this.color(hop);
+    context.lineWidth = this.hops.length > MAX_NUMBERED ? 1.5 : 2.5;
+    context.setLineDash(hop.ok ? [] : [5, 4]);
+    context.beginPath();
+    context.moveTo(x1, y1);
+    context.quadraticCurveTo(...by, x, y);
+    context.stroke();
+    context.setLineDash([]);
+    arrowhead(context, x, y, Math.atan2(y - by[1], x - by[0]), 4 * context.lineWidth + 1);
+  }
+
+  // Inward on a circle, as in stills, or neighbors would hide it.
+  bend(layer, [x1, y1, x2, y2]) {
+    const [middle_x, middle_y] = layer.toPage({ x: 0, y: 0 }), rim = SCALE * layer.scale;
+    const isOnRim = (x, y) => Math.abs(Math.hypot(x - middle_x, y - middle_y) - rim) < 1;
+    const bend = isOnRim(x1, y1) && isOnRim(x2, y2) ? BEND * Math.min(1, Math.hypot(x2 - x1, y2 - y1) / rim) : 0;
+    return between([(x1 + x2) / 2, (y1 + y2) / 2, middle_x, middle_y], bend);
+  }
+
+  along(layer, ends, share) {
+    const [x1, y1, x2, y2] = ends, [x, y] = this.bend(layer, ends), left = 1 - share;
+    const mix = (from, by, to) => left * left * from + 2 * left * share * by + share * share * to;
+    return [mix(x1, x, x2), mix(y1, y, y2)];
+  }
+
+  // The names of a circle's nodes stand where its key would be: it moves beyond them.
+  beyondNames(layer, [x, y]) {
+    const [middle_x, middle_y] = layer.toPage({ x: 0, y: 0 });
+    const far = Math.hypot(x - middle_x, y - middle_y), rim = SCALE * layer.scale;
+    if (Math.abs(far - KEY_AWAY * rim) > 1) return [x, y];
+    const [across, down] = [(x - middle_x) / far, (y - middle_y) / far], out = rim + 34 + 16 * Math.abs(across);
+    return [clamp(middle_x + across * out, 8, 2 * layer.half.x - 8), clamp(middle_y + down * out, 8, 2 * layer.half.y - 8)];
+  }
+
+  paintNumber(context, layer, hop) {
+    const ends = layer.ends(hop.source, hop.target), { inks } = this.view.looks;
+    if (!ends || hop.moving) return;
+    const [x, y] = this.along(layer, ends, 0.72);
+    Object.assign(context, { fillStyle: inks.paper, strokeStyle: this.color(hop), lineWidth: 1.5 });
+    context.beginPath();
+    context.arc(x, y, 8, 0, 7);
+    context.fill();
+    context.stroke();
+    Object.assign(context, { fillStyle: inks.ink, font: `10px ${FONT}`, textAlign: "center", textBaseline: "middle" });
+    context.fillText(String(hop.number), x, y + 0.5);
   }
 
   legend() {
-    const depths = [...new Set(this.view.pulses.path.filter((hop) => hop.ok).map((hop) => hop.depth))].sort((a, b) => a - b);
-    const { pulses, looks } = this.view;
-    const others = pulses.path.some((hop) => !hop.ok) ? [["dash", looks.colors.failed, "no answer"]] : [];
-    if (pulses.key) others.push(["cross", looks.colors.key, pulses.key]);
-    if (depths.length > 8) return others;
+    const { looks } = this.view;
+    const depths = [...new Set(this.path.filter((hop) => hop.ok).map((hop) => hop.depth))].sort((a, b) => a - b);
+    const others = this.path.some((hop) => !hop.ok) ? [["dash", looks.colors.failed, "no answer"]] : [];
+    if (this.hops.length && this.key) others.push(["cross", looks.colors.key, this.key]);
+    if (depths.length > 5) return [["ramp", looks.colors.wave.join(","), `hops 1 to ${depths.at(-1)}`], ...others];
     return [...depths.map((depth) => ["line", looks.hopColor(depth), `hop ${depth}`]), ...others];
   }
 
-  // In every view of the cluster, and for who opens one later.
+  // In every view of the cluster, and in those that open later.
   clear() {
     this.play({ hops: [] });
+    this.view.holder.focus();
     this.view.port.send({ type: "clear" });
   }
 }

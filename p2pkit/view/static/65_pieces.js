@@ -1,8 +1,8 @@
-// Pieces: who has which of a file, for all peers at once, and who gives to whom. A row is
-// a peer in both; there is a map as soon as nodes tell what they hold.
+// Pieces: who has which of a file, for all peers at once, and who uploads to whom. A row is
+// a peer in both; there is a map as soon as nodes report what they hold.
 
 const FULLNESS = { "░": 0.3, "▒": 0.5, "▓": 0.75, "█": 1 }; // how strong a stretch is drawn
-const HEAD_PX = 18; // what stands above the rows
+const HEAD_PX = 44; // above the rows: headings, and the names of the columns
 const FOOT_PX = 6; // the last of many names is higher than its row
 const NAME_PX = 11; // a row this high has its name
 const DONE_PX = 46; // for the share that a peer has
@@ -26,7 +26,7 @@ class Pieces {
     if (!name) return "";
     const { pieces, count } = this.view.scene.holdings.get(name);
     const given = this.given.filter(([source]) => source === name).map((edge) => edge[1]);
-    return `${name} has ${pieces} of ${count} pieces, and gives to ${given.join(", ") || "nobody"}`;
+    return `${name} has ${pieces} of ${count} pieces, and has unchoked ${given.join(", ") || "no peer"}`;
   }
 
   update() {
@@ -38,7 +38,7 @@ class Pieces {
     this.given = [...scene.edges.values()].filter(([source, target, kind]) =>
       kind === "unchoked" && scene.holdings.has(source) && scene.holdings.has(target));
     this.measure(scene);
-    const drawn = JSON.stringify([scene.number, scene.at_s, settings.selected, this.wide, this.tall, this.names.length]);
+    const drawn = JSON.stringify([scene.number, scene.at_s, settings.selected, this.wide, this.tall, this.names.length, this.view.theme.isDark]);
     if (drawn === this.drawn) return;
     this.drawn = drawn;
     this.draw(scene);
@@ -49,8 +49,8 @@ class Pieces {
     this.wide = this.element.clientWidth;
     this.tall = this.element.clientHeight;
     this.high = Math.min(22, (this.tall - HEAD_PX - FOOT_PX) / this.names.length);
-    this.left = 34;
-    this.cell = Math.min(this.high, (0.32 * this.wide) / this.names.length);
+    this.left = 6 * Math.min(12, Math.max(...this.names.map((name) => name.length))) + 12;
+    this.cell = Math.min(this.high, (0.46 * this.wide) / this.names.length);
     this.map = this.left + this.cell * this.names.length + 12;
     this.columns = Math.max(1, ...[...scene.holdings.values()].map((one) => one.row.length));
     this.column = (this.wide - DONE_PX - this.map) / this.columns;
@@ -65,9 +65,10 @@ class Pieces {
     paper.scale(scale, scale);
     paper.font = "11px system-ui, sans-serif";
     paper.textBaseline = "middle";
-    this.write("gives to", this.left, HEAD_PX / 2);
+    this.write("uploads to (unchoked)", this.left, 8);
+    this.writeColumns();
     const each = Math.ceil(Math.max(...[...scene.holdings.values()].map((one) => one.count)) / this.columns);
-    this.write(each > 1 ? `has (a column is ${each} pieces)` : "has pieces", this.map, HEAD_PX / 2);
+    this.write(each > 1 ? `has (a column is ${each} pieces)` : "has pieces", this.map, HEAD_PX - 8);
     const rows = new Map(this.names.map((name, place) => [name, place]));
     const step = Math.ceil(NAME_PX / this.high);
     for (const [name, place] of rows) this.drawRow(scene, name, HEAD_PX + place * this.high, place % step === 0);
@@ -80,10 +81,21 @@ class Pieces {
     this.canvas.setAttribute("aria-label", `Pieces: ${this.names.length} peers have ${percent(mean)} of the file on average`);
   }
 
+  // Turned on their side; every second or third name where columns are narrow.
+  writeColumns() {
+    const { paper } = this, step = Math.ceil(7 / this.cell);
+    paper.save();
+    paper.font = `${this.cell * step < 10 ? 8 : 10}px ${FONT}`;
+    paper.rotate(-Math.PI / 2);
+    paper.fillStyle = this.view.looks.inks.ink;
+    this.names.forEach((name, place) => place % step || paper.fillText(name, 3 - HEAD_PX, this.left + (place + 0.5) * this.cell, 26));
+    paper.restore();
+  }
+
   drawRow(scene, name, y, isNamed) {
     const { paper } = this, one = scene.holdings.get(name);
     const right = this.map + this.columns * this.column + 6;
-    paper.fillStyle = name === this.view.settings.selected ? "#ffe9b8" : "#f1f3f6";
+    paper.fillStyle = name === this.view.settings.selected ? `${this.view.looks.inks.accent}44` : this.view.looks.inks.well;
     this.fill(this.left, y, this.cell * this.names.length);
     this.fill(this.map, y, this.columns * this.column);
     one.row.forEach((letter, place) => {
@@ -103,7 +115,7 @@ class Pieces {
   }
 
   write(text, x, y) {
-    this.paper.fillStyle = "#222222";
+    this.paper.fillStyle = this.view.looks.inks.ink;
     this.paper.fillText(text, x, y);
   }
 
@@ -115,7 +127,7 @@ class Pieces {
 
   legend() {
     if (this.element.hidden || this.span[0] > this.span[1]) return [];
-    return [["ramp", this.view.looks.colors.wave.join(","), `pieces: came from ${this.span.map(seconds).join(" to ")}`]];
+    return [["ramp", this.view.looks.colors.wave.join(","), `pieces, by arrival: ${this.span.map(seconds).join(" to ")}`]];
   }
 }
 

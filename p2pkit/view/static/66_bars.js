@@ -1,10 +1,10 @@
-// Bars: seconds that each node tells of itself, such as a viewer's buffer and its delay.
+// Bars: seconds that each node reports of itself, such as a viewer's buffer and its delay.
 // A row is a node, and all bars have one scale. A row is red while its node is stalled.
 
 class Bars {
   constructor(view) {
     this.view = view;
-    this.element = make("div", { className: "p2p-pieces p2p-bars", hidden: true });
+    this.element = make("div", { className: "p2p-pieces p2p-bars", hidden: true, tabIndex: 0, role: "group", "aria-label": "Buffers of the nodes" });
   }
 
   update() {

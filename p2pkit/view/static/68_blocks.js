@@ -24,7 +24,7 @@ class Blocks {
     root.classList.toggle("p2p-chain", !this.element.hidden);
     if (this.element.hidden) return;
     const { clientWidth: wide, clientHeight: tall } = this.element;
-    const drawn = `${scene.number} ${wide} ${tall}`;
+    const drawn = `${scene.number} ${wide} ${tall} ${this.view.theme.isDark}`;
     if (drawn === this.drawn) return;
     this.drawn = drawn;
     const top = Math.max(...[...scene.blocks.values()].map((one) => one.height));
@@ -47,6 +47,7 @@ class Blocks {
     const paper = this.canvas.getContext("2d");
     paper.scale(scale, scale);
     Object.assign(paper, { font: "11px system-ui, sans-serif", textAlign: "center", textBaseline: "middle" });
+    paper.fillStyle = paper.strokeStyle = this.view.looks.inks.muted;
     for (let hash of tips.keys()) for (; shown.has(hash); hash = shown.get(hash).parent) followed.add(hash);
     for (const [height, x] of new Map([...shown.values()].map((one) => [one.height, one.x]))) paper.fillText(height, x, 8);
     for (const [hash, one] of shown) {
@@ -66,6 +67,6 @@ class Blocks {
 
   legend() {
     if (this.element.hidden) return [];
-    return [["ramp", this.view.looks.colors.blocks.join(","), "blocks: a tip has the color and the number of its nodes"]];
+    return [["ramp", this.view.looks.colors.blocks.join(","), "blocks; a node has the color of its tip"]];
   }
 }

@@ -1,9 +1,9 @@
 // View: one overlay in one element. It keeps the film, so time can be scrubbed without
-// asking anybody; it tells its port what was clicked, and hears frames from it.
+// a request; it sends what was clicked to its port, and receives frames from it.
 
 const CHROME_MS = 200; // between two updates of what stands around the drawing
 const RESTYLE_MS = 500; // between two colorings by a quantity that always changes
-const HELLO_MS = 1000; // between two questions for the whole film
+const HELLO_MS = 1000; // between two requests for the whole film
 
 class View {
   constructor(element, port) {
@@ -15,9 +15,12 @@ class View {
     this.changed = { nodes: new Set(), pairs: new Set(), all: true };
     this.isVisible = true;
     this.chromeAt = this.restyledAt = this.askedAt = 0;
-    this.root = make("section", { className: "p2pkit", "aria-label": "The overlay" });
+    this.selection = {}; // {node}, {link: [a, b]} or {message}
+    this.pointed = [];
+    this.root = make(port.isPage ? "main" : "section", { className: "p2pkit", "aria-label": "Live view" });
     this.root.view = this; // for tests, benchmarks and the curious
     element.append(this.root);
+    this.theme = new Theme(this.root, () => this.retheme());
     this.observer = new IntersectionObserver((entries) => this.see(entries.at(-1).isIntersecting));
     this.observer.observe(this.root);
     port.onMessage((message) => this.receive(message));
@@ -31,7 +34,11 @@ class View {
   // --- what comes in ---------------------------------------------------------------
 
   onHello(message) {
+    if (this.about && this.about.scene !== message.about.scene) this.takeDown();
     this.about = message.about;
+    this.model = message.model;
+    this.saved = { tables: message.tables, contents: message.contents };
+    this.message = null;
     this.film = new Film(message.film, message.limit);
     this.places = message.places;
     this.colors = message.colors;
@@ -40,8 +47,7 @@ class View {
     this.say("");
     this.onPlay(message.play);
     if (this.stage) return this.resume();
-    this.given ??= message;
-    this.building ??= loadVis(LIBRARY).then((vis) => this.build(vis), (error) => this.say(`The drawing could not be loaded: ${error}`));
+    this.building ??= loadVis(LIBRARY).then((vis) => this.stage || this.build(vis), (error) => this.say(`The drawing could not be loaded: ${error}`));
   }
 
   onFrames(message) {
@@ -49,13 +55,17 @@ class View {
     Object.assign(this.places, message.places);
     Object.assign(this.colors, message.colors);
     this.stage?.setPlaces(message.places);
+    if (Object.keys(message.places).length) this.fit();
     if (message.after > this.film.latest.number) return this.askAll();
     const now = performance.now();
     this.stats.heard(message, performance.timeOrigin + now);
     for (const frame of message.frames) {
       if (frame.number <= this.film.latest.number) continue;
       this.film.append(frame);
-      if (this.isLive) this.take(frame, now, message.now_s);
+      if (this.isLive) {
+        this.take(frame);
+        if (this.isVisible && this.stage) for (const mark of frame.marks) this.pulses.add(mark, now, 1000 * (message.now_s - mark.at_s));
+      }
     }
     if (!this.isVisible) this.stats.waiting = [];
     this.wake();
@@ -73,24 +83,33 @@ class View {
     this.calls.delete(call);
   }
 
-  // Whoever says hello repeats what is played.
+  // Every hello repeats what is played.
   onPlay(message) {
     if (message.number === this.played?.number) return;
     this.played = message;
-    this.player?.play(message);
+    if (this.stage) this.player.play(message);
   }
 
   onPlaces({ places }) {
     if (!this.film) return;
     Object.assign(this.places, places);
     this.stage?.setPlaces(places);
+    this.fit();
     this.wake();
   }
 
   onAbout({ changes }) {
+    if (!this.about) return;
     Object.assign(this.about, changes);
-    this.conditions?.update(this.about);
-    if (this.stage) this.later ??= setTimeout(() => this.chrome(), CHROME_MS);
+    Object.assign(this.colors, changes.message_colors);
+    if (!this.stage) return;
+    const outcome = changes.history?.at(-1);
+    if (outcome?.keep === null) this.say(outcome.text, !outcome.ok);
+    if (changes.error) this.say(changes.error, true);
+    if (changes.speed) this.timeline.speed = changes.speed;
+    if ("flights" in changes || "now_s" in changes) this.pulses.setFlights(this.about);
+    if ("is_running" in changes) this.chrome();
+    this.wake();
   }
 
   onEnded({ text }) {
@@ -99,7 +118,6 @@ class View {
     this.about.can = [];
     for (const answer of this.calls.values()) answer({ ok: false, error: text });
     this.calls.clear();
-    this.conditions?.element.remove();
     this.say(text);
     this.chrome();
   }
@@ -128,64 +146,96 @@ class View {
     this.follow();
   }
 
+  // A node by its name, or a link by two names with a space between them.
   select(name) {
+    this.message = null;
     this.set({ selected: name });
   }
 
-  command(name, args, quiet = false) {
+  // A message stays in this tab. Time stops, so that it can be read.
+  selectMessage(message) {
+    this.message = message;
+    this.set({ selected: null });
+    if (message?.frame !== undefined) this.timeline.scrub(message.at_s);
+    else if (message && this.about.is_running) this.command("run", { on: false });
+  }
+
+  selected() {
+    const { selected } = this.settings, { nodes } = this.film.latest;
+    if (!selected) return this.message ? { message: this.message } : {};
+    const links = [...selected.matchAll(/ /g)].map(({ index }) => [selected.slice(0, index), selected.slice(index + 1)]);
+    const link = !nodes.has(selected) && links.find((ends) => ends.every((name) => nodes.has(name)));
+    return link ? { link } : { node: selected };
+  }
+
+  toPresent() {
+    if (this.message?.frame !== undefined) this.message = null;
+    this.set({ at_s: null, paused: false });
+  }
+
+  async rewind(at_s, keep) {
+    if (this.isLive && keep === undefined) return this.say("Drag the time slider to an earlier moment first.");
+    this.say("Rewinding…");
+    return this.command("rewind", { at_s, keep });
+  }
+
+  ask(name, args) {
     if (!this.about.live) return Promise.resolve({ ok: false, error: "The cluster has ended." });
     const call = Math.random().toString(36).slice(2);
-    this.port.send({ type: "command", from: this.me, call, name, args });
     const answered = new Promise((resolve) => this.calls.set(call, resolve));
-    if (!quiet) answered.then((answer) => this.say(answer.ok ? answer.said : answer.error));
+    this.port.send({ type: "command", from: this.me, call, name, args });
     return answered;
+  }
+
+  // Shows the answer. A change happens in the present, so the picture goes there.
+  async command(name, args = {}) {
+    if (!this.isLive && !["run", "rewind", "python", "tidy"].includes(name)) this.toPresent();
+    const answer = await this.ask(name, args);
+    const hasEnded = name === "act" && answer.ok && this.about.history.at(-1)?.keep === null;
+    if (answer.error || (answer.said && !hasEnded)) this.say(answer.error ?? answer.said, !answer.ok);
+    else if (name === "run" && args.on && this.said?.endsWith("Play.")) this.say("");
+    if (name === "step") this.panel.refresh();
+    return answer;
   }
 
   // --- the scene that is shown -----------------------------------------------------
 
   get isLive() { return this.settings.at_s === null && !this.settings.paused; }
   get scene() { return this.frozen ?? this.film.latest; }
+  get moment() { return this.settings.at_s ?? this.frozen?.at_s ?? this.timeline.last_s; }
 
   isKindShown(kind) { return this.settings.kinds === null || this.settings.kinds.includes(kind); }
   isShown(node) { return node !== undefined && (node.state !== "dead" || this.settings.show_dead); }
 
-  // Take in a frame: remember what to draw anew, and let its marks fly.
-  take(frame, now, now_s = frame.at_s, slower = 1) {
+  // Remembers what a frame makes it necessary to draw again.
+  take(frame) {
     for (const node of frame.nodes) this.changed.nodes.add(node.name);
     for (const name of Object.keys(frame.tips ?? {})) this.changed.nodes.add(name);
     if (frame.nodes.some((node) => this.isShown(node) !== this.stage?.shown.nodes.has(node.name))) this.changed.all = true;
     if (frame.gone.length) this.changed.all = true;
     for (const [source, target] of frame.linked) this.changed.pairs.add(pairKey(source, target));
     for (const [source, target] of frame.unlinked) this.changed.pairs.add(pairKey(source, target));
-    if (!this.isVisible || !this.pulses) return;
-    for (const mark of frame.marks) this.pulses.add(mark, now, 1000 * (now_s - mark.at_s), slower);
+    if (frame.notes.some((note) => note.groups.length)) this.changed.all = true;
   }
 
+  // Follows the settings.
   follow() {
     if (!this.stage) return;
     if (this.isLive) this.frozen = this.timeline.playing = null;
-    else if (!this.timeline.playing) this.frozen = this.film.sceneAt(this.settings.at_s ?? this.film.last_s);
+    else if (this.settings.at_s === null) this.frozen ??= this.film.latest.copy();
+    else if (!this.timeline.playing) this.frozen = this.film.sceneAt(this.settings.at_s);
     this.changed.all = true;
-    const { selected } = this.settings;
-    this.root.classList.toggle("p2p-open", Boolean(selected));
-    this.panel.open(!selected ? null : selected.includes(" ") ? { edge: selected.split(" ") } : { node: selected });
+    this.selection = this.selected();
+    this.panel.open();
     this.chrome();
     this.wake();
   }
 
-  // While the run is played: the frames up to a moment, with their marks.
-  moveTo(at_s, slower) {
-    const now = performance.now();
-    const from_s = this.frozen?.at_s ?? Infinity;
-    if (at_s < from_s) {
-      this.frozen = this.film.sceneAt(at_s);
-      this.changed.all = true;
-    } else {
-      for (const frame of this.film.between(from_s, at_s)) {
-        this.frozen.apply(frame);
-        this.take(frame, now, frame.at_s, slower);
-      }
-      this.frozen.at_s = at_s;
+  // While the recording plays: applies the frames up to a moment.
+  moveTo(at_s) {
+    for (const frame of this.film.between(this.settings.at_s, at_s)) {
+      this.frozen.apply(frame);
+      this.take(frame);
     }
     this.settings.at_s = at_s;
   }
@@ -195,7 +245,8 @@ class View {
   see(isVisible) {
     this.isVisible = isVisible;
     this.changed.all = true;
-    if (isVisible) this.wake();
+    if (isVisible && this.stage) this.panel.refresh();
+    this.wake();
   }
 
   wake() {
@@ -206,17 +257,18 @@ class View {
 
   tick(now) {
     this.ticking = false;
+    if (!this.stage) return;
     this.timeline.advance(now);
     this.restyle(now);
-    if (this.changed.all) this.drawAll();
+    if (this.changed.all || (this.changed.pairs.size && this.looks.rank(this.scene))) this.drawAll();
     else if (this.changed.nodes.size || this.changed.pairs.size) this.drawChanged();
     this.changed = { nodes: new Set(), pairs: new Set(), all: false };
     this.stage.ease(now);
-    this.pulses.paint(now, this.emphasis());
+    this.pulses.paint(now);
     this.stats.painted(performance.timeOrigin + performance.now());
     if (now - this.chromeAt > CHROME_MS) this.chrome(now);
     else this.later ??= setTimeout(() => this.chrome(), CHROME_MS);
-    if (this.pulses.isBusy || this.stage.moving.size || this.timeline.playing) this.wake();
+    if (this.pulses.isBusy || this.player.isBusy || this.stage.moving.size || this.timeline.playing) this.wake();
   }
 
   // Quantities change all the time, and each change of color draws everything.
@@ -232,13 +284,16 @@ class View {
   drawAll() {
     for (const node of this.scene.nodes.values()) this.looks.shape(node); // all roles, before any is drawn
     this.looks.measure(this.scene, this.settings);
-    this.share = MOST_PAIRS / Math.max(this.scene.pairs.size, 1);
+    this.looks.rank(this.scene);
+    this.sides = this.scene.sides();
+    this.share = MAX_PAIRS / Math.max(this.scene.pairs.size, 1);
     const nodes = new Map(), edges = new Map();
     for (const name of this.scene.nodes.keys()) nodes.set(name, this.nodeItem(name));
     for (const key of this.scene.pairs.keys()) edges.set(key, this.edgeItem(key));
     for (const key of this.stage.shown.nodes.keys()) if (!nodes.has(key)) nodes.set(key, null);
     for (const key of this.stage.shown.edges.keys()) if (!edges.has(key)) edges.set(key, null);
     this.stage.show(nodes, edges);
+    this.stage.redraw(); // names, sides and highlights
   }
 
   drawChanged() {
@@ -256,39 +311,18 @@ class View {
 
   edgeItem(key) {
     const kind = this.kindOf(key);
-    const [from, to] = key.split(" ");
-    const { nodes, pairs } = this.scene;
+    const [from, to] = key.split(APART);
+    const { nodes } = this.scene, { sides } = this;
     if (kind === undefined || !isSampled(key, this.share)) return null;
     if (!this.isShown(nodes.get(from)) || !this.isShown(nodes.get(to))) return null;
-    const faint = Math.round(255 * Math.max(0.25, Math.min(0.85, 400 / pairs.size)));
-    const color = this.looks.kindColor(kind) + faint.toString(16).padStart(2, "0");
-    return { id: key, from, to, color: { color, hover: color, highlight: color }, width: 1 };
+    const isCut = sides.has(from) && sides.has(to) && sides.get(from) !== sides.get(to);
+    return { id: key, from, to, ...this.looks.edge(this.scene, kind, isCut) };
   }
 
-  // The first of a pair's kinds, in the order of the boxes, that is shown.
+  // The rarest of a pair's kinds that is shown, which says most.
   kindOf(key) {
     const edges = [...(this.scene.pairs.get(key) ?? [])].map((one) => this.scene.edges.get(one)[2]);
     const kinds = edges.filter((kind) => this.isKindShown(kind));
-    return this.looks.kindOrder.find((kind) => kinds.includes(kind)) ?? kinds[0];
-  }
-
-  // The edges of the node that is pointed at or selected: [color, pairs].
-  emphasis() {
-    const { selected, hovered } = this.stage.marked;
-    const found = new Map();
-    const name = hovered ?? selected;
-    if (!name || !this.isShown(this.scene.nodes.get(name.split(" ")[0]))) return found;
-    if (name.includes(" ")) return found.set("#cc3311", [name.split(" ")]);
-    if (this.emphasized?.[0] === name && this.emphasized[1] === this.scene.edges.size) return this.emphasized[2];
-    const [known, knowing] = [[], []];
-    for (const [source, target, kind] of this.scene.edges.values()) {
-      if (!this.isKindShown(kind) || !this.isShown(this.scene.nodes.get(target))) continue;
-      if (source === name) known.push([source, target]);
-      else if (target === name && this.isShown(this.scene.nodes.get(source))) knowing.push([source, target]);
-    }
-    if (knowing.length) found.set("#88ccee99", knowing);
-    if (known.length) found.set("#00448877", known);
-    this.emphasized = [name, this.scene.edges.size, found];
-    return found;
+    return this.looks.kindOrder.findLast((kind) => kinds.includes(kind)) ?? kinds[0];
   }
 }

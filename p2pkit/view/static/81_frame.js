@@ -1,72 +1,130 @@
-// What stands around the drawing: built once, when the film and vis-network are there.
+// What stands around the drawing: built when the film and vis-network are there, and again
+// for another cluster.
+
+const RECORDING_HINTS = ["Press Play, or drag the time slider.", "Press Step to read one message after the other.", "Click a node to see its tables."];
 
 Object.assign(View.prototype, {
   build(vis) {
-    this.looks = new Looks(this.about.colors);
-    this.looks.kindOrder = this.film.latest.kinds();
+    this.looks = new Looks(this.about.palette, this.theme, this.colors);
     this.holder = make("div", { className: "p2p-canvas", tabIndex: 0, role: "img" });
     this.place = make("div", { className: "p2p-place" }, this.holder);
-    this.controls = new Controls(this);
-    this.conditions = new Conditions(this);
-    this.timeline = new Timeline(this);
-    this.panel = new Panel(this);
-    this.pieces = new Pieces(this);
-    this.bars = new Bars(this);
-    this.blocks = new Blocks(this);
+    const parts = {
+      header: Header, toolbar: Toolbar, actions: Actions, history: History, conditions: Conditions, display: Display,
+      timeline: Timeline, panel: Panel, pieces: Pieces, bars: Bars, blocks: Blocks,
+    };
+    this.parts = Object.entries(parts).map(([name, Part]) => (this[name] = new Part(this)));
     this.player = new Player(this);
-    this.legend = make("div", { className: "p2p-legend" });
-    this.caption = make("span", { className: "p2p-caption" });
-    this.status = make("span", { className: "p2p-status", role: "status" });
-    const stage = make("div", { className: "p2p-stage" }, this.place, this.pieces.element, this.bars.element, this.blocks.element, this.panel.element);
-    const foot = make("div", { className: "p2p-foot" }, this.legend, this.caption, this.status);
-    this.root.append(this.controls.element, stage, this.player.element, this.timeline.element, this.conditions.element, foot);
-    this.stage = new Stage(vis, this.holder, this.given.model, this.looks);
-    this.stage.setPlaces(this.places);
-    this.pulses = new Pulses(this.place, this.stage, this.looks);
-    this.names = new Names(this.place, this.stage);
-    this.controls.build();
-    this.conditions.build();
+    this.picker = new Picker(this);
+    this.arrange();
+    this.stage = new Stage(vis, this.holder, this.model, this.looks);
+    this.pulses = new Pulses(this);
+    this.labels = new Labels(this);
+    this.place.append(this.picker.sheet);
     this.listen();
     this.resume();
-    this.stage.fit();
     this.say(this.said ?? "");
     this.player.play(this.played);
+    if (this.about.autoplay && this.film.frames.length && !matchMedia("(prefers-reduced-motion: reduce)").matches) this.timeline.loop();
+    if (this.refocus) this.root.querySelector(`[aria-label="${this.refocus}"]`)?.focus();
+  },
+
+  arrange() {
+    const hints = this.about.live ? this.about.hints ?? [] : RECORDING_HINTS;
+    this.hints = section("Try this", true, make("ol", { className: "p2p-hints" }, ...hints.map((textContent) => make("li", { textContent }))));
+    this.legend = make("div", { className: "p2p-legend" });
+    this.caption = make("span", { className: "p2p-caption" });
+    this.status = make("p", { className: "p2p-status", role: "status" });
+    this.ticker = make("p", { className: "p2p-ticker" });
+    this.faults = make("div", { className: "p2p-faults" });
+    this.place.append(this.faults);
+    this.side = make("div", { className: "p2p-side" }, this.panel.head, this.hints, this.actions.element, this.panel.tables.element,
+      this.panel.flights.element, this.history.element, this.conditions.element, this.display.element);
+    const stage = make("div", { className: "p2p-stage" }, this.place, this.pieces.element, this.bars.element, this.blocks.element);
+    const story = make("div", { className: "p2p-story" }, this.picker.element, this.player.element, this.ticker, this.status);
+    const foot = make("div", { className: "p2p-foot" }, this.legend, this.caption);
+    this.root.replaceChildren(this.header.element, this.toolbar.element,
+      make("div", { className: "p2p-middle" }, stage, story, this.timeline.element, this.side, foot));
   },
 
   // The whole film is new: draw what it shows now.
   resume() {
     this.stage.setPlaces(this.places);
     this.looks.messages = this.colors;
-    this.conditions.update(this.about);
-    this.changed.all = true;
-    this.drawAll();
+    this.pulses.clear();
+    this.pulses.setFlights(this.about);
     this.follow();
+    this.drawAll();
+    this.fit();
+    this.panel.refresh();
+  },
+
+  fit() {
+    if (!this.isMoved) this.stage?.fit();
+  },
+
+  retheme() {
+    if (!this.stage) return;
+    this.looks.retheme();
+    this.changed.all = true;
+    this.stage.redraw();
+    this.chrome();
+    this.wake();
   },
 
   listen() {
-    const { network, marked } = this.stage;
-    const shape = (name) => (this.scene.pairs.has(name) ? name : null);
-    network.on("click", ({ nodes, edges }) => this.select(nodes[0] ?? shape(edges[0]) ?? null));
-    network.on("hoverNode", ({ node }) => { marked.hovered = node; this.stage.redraw(); });
-    network.on("blurNode", () => { marked.hovered = null; this.stage.redraw(); });
+    const { stage, stage: { network }, holder } = this;
+    const hover = (name) => { stage.hovered = name; this.labels.paint(); };
+    network.on("click", (event) => this.onClick(event));
+    network.on("hoverNode", ({ node }) => hover(node));
+    network.on("blurNode", () => hover(null));
     network.once("afterDrawing", () => { this.root.dataset.drawn = "yes"; });
-    network.on("afterDrawing", () => { this.names.paint(); this.wake(); });
-    this.holder.addEventListener("keydown", (event) => this.onKey(event));
+    network.on("beforeDrawing", (context) => paintSides(context, this));
+    network.on("afterDrawing", () => { this.labels.paint(); this.wake(); });
     network.on("zoom", () => { this.isMoved = true; });
     network.on("dragEnd", ({ nodes }) => { this.isMoved ||= !nodes.length; });
-    this.sizes = new ResizeObserver(() => { if (!this.isMoved) this.stage?.fit(); this.wake(); });
-    this.sizes.observe(this.holder);
+    holder.addEventListener("keydown", (event) => this.onKey(event));
+    holder.addEventListener("pointermove", ({ offsetX: x, offsetY: y }) => {
+      holder.style.cursor = stage.hovered || this.pulses.hit({ x, y }) ? "pointer" : "";
+    });
+    this.sizes = new ResizeObserver(() => {
+      stage.resize();
+      this.fit();
+      this.retheme();
+    });
+    this.sizes.observe(holder);
   },
 
-  // Arrows walk through the nodes, Escape leaves them.
+  // A message that flies over a node does not take the node's click.
+  onClick({ nodes, edges, pointer, event }) {
+    const { picker, pulses, timeline, scene } = this;
+    this.stage.network.unselectAll();
+    if (nodes.length && event.srcEvent.shiftKey && this.about.can.includes("partition")) {
+      picker.toggle();
+      return picker.names.has(nodes[0]) || picker.flip(nodes[0]);
+    }
+    const message = nodes.length && timeline.isMoving ? null : pulses.hit(pointer.DOM, nodes.length ? 4 : undefined);
+    if (message) return this.selectMessage(message);
+    return this.select(nodes[0] ?? (scene.pairs.has(edges[0]) ? edges[0].replace(APART, " ") : null));
+  },
+
+  // Arrows walk through the nodes, Escape leaves them, Space plays and pauses.
   onKey(event) {
-    const steps = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1 };
-    if (event.key === "Escape") return this.select(null);
-    if (!(event.key in steps)) return undefined;
+    const { picker } = this, step = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1 }[event.key];
+    if (step) {
+      const names = [...this.stage.shown.nodes.keys()].sort();
+      this.select(names.at((Math.max(names.indexOf(this.selection.node), step > 0 ? -1 : 0) + step) % names.length));
+    } else if (event.key === "Escape") picker.isOn ? picker.toggle() : this.select(null);
+    else if (event.key === "Enter" && picker.isOn) picker.flip(this.selection.node);
+    else if (event.key === " ") this.timeline.toggle();
+    else return;
     event.preventDefault();
-    const names = [...this.stage.shown.nodes.keys()].sort();
-    const place = names.indexOf(this.settings.selected) + steps[event.key];
-    return this.select(names[(place + names.length) % names.length]);
+    event.stopPropagation();
+  },
+
+  // Highlights the nodes of a table's row.
+  point(names) {
+    this.pointed = names;
+    this.labels?.paint();
   },
 
   chrome(now = performance.now()) {
@@ -74,52 +132,60 @@ Object.assign(View.prototype, {
     this.later = undefined;
     this.chromeAt = now;
     if (!this.stage) return;
-    this.controls.update(this.scene);
-    this.timeline.update();
-    this.panel.update();
-    this.pieces.update();
-    this.bars.update();
-    this.blocks.update();
+    for (const part of this.parts) part.update();
+    const { ticker, live } = this.about;
+    this.hints.hidden = !this.panel.head.hidden || !this.hints.querySelector("li");
+    this.ticker.hidden = !this.player.element.hidden || this.picker.isOn;
+    setText(this.ticker, ticker && live && this.isLive ? `Workload: ${ticker.ok ? "" : "failed: "}${ticker.text}` : "");
     this.describe();
   },
 
   describe() {
-    const rows = [...this.looks.legend(this.scene, this.settings), ...this.pieces.legend(), ...this.blocks.legend(), ...this.player.legend()];
-    const text = JSON.stringify(rows);
-    if (text !== this.legendShown) {
-      this.legendShown = text;
-      this.legend.replaceChildren(...rows.map(([mark, color, said]) => make("span", {}, swatch(mark, color), said)));
-    }
+    const { scene, looks } = this;
+    const rows = [...looks.legend(scene, this.settings), ...this.pieces.legend(), ...this.blocks.legend(), ...this.player.legend()];
+    if (hasChanged(this.legend, rows)) this.legend.replaceChildren(...rows.map(([mark, color, text]) => legendRow({ mark, color, text })));
+    const sizes = [];
+    for (const side of scene.sides().values()) sizes[side] = (sizes[side] ?? 0) + 1;
+    const sides = sizes.map((size, side) => ({ mark: "dot", color: looks.sideColor(side), text: `${size} ${size === 1 ? "node" : "nodes"}` }));
+    if (hasChanged(this.faults, sides)) this.faults.replaceChildren(...(sides.length ? [make("strong", { textContent: "Partition" }), ...sides.map(legendRow)] : []));
     const caption = this.captionText();
     if (this.caption.textContent === caption) return;
     this.caption.textContent = caption;
-    this.holder.setAttribute("aria-label", `The overlay: ${caption}. Arrow keys walk through the nodes.`);
-    this.root.setAttribute("aria-label", this.about.title);
+    this.holder.setAttribute("aria-label", `The overlay: ${caption}. Arrow keys select a node.`);
+    this.root.setAttribute("aria-label", `Live view of ${this.about.title}`);
   },
 
   captionText() {
-    const { nodes, edges, pairs } = this.scene;
-    const ours = [...nodes.values()].filter((node) => node.state !== "foreign");
-    const dead = ours.filter((node) => node.state === "dead").length;
-    const drawn = this.share < 1 ? `; ${this.stage.shown.edges.size.toLocaleString("en")} of ${pairs.size.toLocaleString("en")} pairs are drawn` : "";
+    const { scene, scene: { edges, pairs } } = this, count = (value) => value.toLocaleString("en");
+    const dead = scene.names("dead").length;
+    const drawn = this.share < 1 ? `; ${count(this.stage.shown.edges.size)} of ${count(pairs.size)} pairs are drawn` : "";
     const lost = dead ? `, ${dead} dead${this.settings.show_dead ? "" : " (hidden)"}` : "";
-    return `${ours.length.toLocaleString("en")} nodes${lost}, ${edges.size.toLocaleString("en")} edges of who knows whom${drawn}`;
+    return `${count(scene.names().length)} nodes${lost}, ${count(edges.size)} edges${drawn}`;
   },
 
-  say(text) {
+  say(text, isError = false) {
     this.said = text;
-    if (this.status) this.status.textContent = text;
-    else if (text) this.root.textContent = text;
+    if (!this.stage) return void (text && (this.root.textContent = text));
+    this.status.textContent = text;
+    this.status.classList.toggle("p2p-error", isError);
+  },
+
+  takeDown() {
+    this.sizes?.disconnect();
+    clearTimeout(this.later);
+    this.later = undefined;
+    clearTimeout(this.panel?.timer);
+    this.refocus = this.header?.element.contains(document.activeElement) && document.activeElement.ariaLabel;
+    this.stage?.network.destroy();
+    this.stage = this.building = this.labels = null;
+    this.isMoved = false;
+    this.root.className = "p2pkit";
+    delete this.root.dataset.drawn;
   },
 
   close() {
     this.observer.disconnect();
-    this.sizes?.disconnect();
-    clearTimeout(this.later);
-    clearTimeout(this.panel?.timer);
-    if (!this.stage) return;
-    this.pulses.clear();
-    this.stage.network.destroy();
-    this.stage = null;
+    this.theme.close();
+    this.takeDown();
   },
 });

@@ -7,7 +7,7 @@ async function showPicture(element, model) {
   const legend = make("div", { className: "p2p-legend", id: "legend" }, ...model.legend.map(legendRow));
   const caption = make("span", { className: "p2p-caption", id: "caption", textContent: model.caption });
   const foot = make("div", { className: "p2p-foot" }, legend, caption);
-  const root = make("section", { className: "p2pkit" }, stage, foot);
+  const root = make("main", { className: "p2pkit" }, stage, foot);
   element.append(root);
   const network = new vis.Network(holder, { nodes: model.nodes, edges: model.edges }, model.options);
   network.fit({ animation: false });
@@ -15,5 +15,6 @@ async function showPicture(element, model) {
 }
 
 function legendRow({ mark, color, text }) {
-  return make("span", {}, swatch(mark, color), text);
+  if (mark === "edge") return legendRow({ mark: "line", color: color.split(",")[0], text });
+  return make("span", {}, swatch(mark === "wave" ? "ramp" : mark, color), text);
 }

@@ -1,17 +1,23 @@
-// Ports: how a view is told and tells. The messages are the same everywhere.
+// Ports: how a view receives and sends. The messages are the same everywhere.
 
 // The page: events of the server down, POST up.
 function pagePort(token) {
   const query = `?token=${encodeURIComponent(token)}`;
-  let source;
+  let source, receive;
+  const fail = ({ from, call }, why) => receive({ type: "reply", to: from, call, ok: false, error: `The cluster did not receive this command: ${why}.` });
+  let sent = Promise.resolve();
   return {
+    isPage: true,
     send(message) {
-      // Who asks for everything opens a new stream: the server begins it with the film.
+      // A new stream begins with the whole state.
       if (message.type === "hello") return source.reopen();
       const request = { method: "POST", body: JSON.stringify(message), headers: { "Content-Type": "application/json" } };
-      return fetch(`say${query}`, request).catch(() => {});
+      // One after the other, so that commands arrive in the order of their clicks.
+      sent = sent.then(() => fetch(`say${query}`, request)).then((answer) => answer.ok || fail(message, `status ${answer.status}`), (error) => fail(message, error.message));
+      return sent;
     },
     onMessage(handler) {
+      receive = handler;
       const open = () => {
         const events = new EventSource(`events${query}`);
         events.onmessage = (event) => handler(JSON.parse(event.data));
@@ -25,13 +31,13 @@ function pagePort(token) {
 
 // A saved page: what it was given is all there is.
 function filePort(opening) {
-  return { send() {}, onMessage: (handler) => handler(opening) };
+  return { isPage: true, send() {}, onMessage: (handler) => handler(opening) };
 }
 
 // The notebook: traits are settings, custom messages are the rest. A model outlives its
 // views and may have several; what came before a view is kept for it.
 const SETTINGS = ["color_by", "size_by", "kinds", "paused", "at_s", "selected", "show_dead"];
-const MOST_KEPT = 2000; // messages; beyond it a late view asks the kernel for everything
+const MAX_KEPT = 2000; // messages; beyond it a late view asks the kernel for everything
 const kept = new Map(); // id of a model -> {opening, since}
 
 function initialize({ model }) {
@@ -43,7 +49,7 @@ function initialize({ model }) {
     const message = JSON.parse(text);
     if (message.type === "hello") renew(message);
     else if (message.type !== "reply") store.since.push(message);
-    if (store.since.length > MOST_KEPT) store.since = [];
+    if (store.since.length > MAX_KEPT) store.since = [];
   });
   return () => kept.delete(model.get("view_id"));
 }

@@ -10,7 +10,9 @@ from p2pkit.observe.frames import Scene
 from p2pkit.protocols import Kademlia
 from p2pkit.protocols.kademlia import messages as krpc
 from p2pkit.view import commands, space_time, still
+from p2pkit.view.messages import Settings
 from p2pkit.view.player import Replay, replay
+from p2pkit.view.session import Session
 from tests import capture_files as files
 
 A, B, C = (("127.1.0.1", 1), ("127.1.0.2", 1), ("127.1.0.3", 1))
@@ -71,24 +73,23 @@ def test_a_replay_gives_each_frame_in_its_turn_and_then_waits(packets):
 
 
 def test_an_edge_of_a_replay_tells_its_messages_and_packets(packets):
-    desk = commands.Desk(Replay(packets), None)
+    session = Session(Replay(packets), None, Settings())
 
-    answer = commands.read("traffic", {"a": ONE, "b": TWO}).do(desk)
+    traffic, packets_told = session.do("traffic", {"a": ONE, "b": TWO})["value"]
 
-    sections = dict(answer["value"])
-    assert sections["Messages and bytes since it is watched"] == [
-        ("Ping", "1", f"{len(PING)} B"), ("Reply", "1", f"{len(REPLY)} B"),
+    assert [row["cells"] for row in traffic["rows"]] == [
+        ["Ping", "1", f"{len(PING)}"], ["Reply", "1", f"{len(REPLY)}"],
     ]  # fmt: skip
-    told = sections["Packets, the latest first"]
+    told = packets_told["text"]
     assert told.index("Reply") < told.index("Ping")
     assert "sender_id = 1" in told
     assert Replay(packets).traffic(0, 2) == {"Ping": Tally(1, len(PING))}
 
 
 def test_nothing_can_be_done_to_a_node_that_was(packets):
-    desk = commands.Desk(Replay(packets), None)
+    session = Session(Replay(packets), None, Settings())
 
-    assert set(commands.can(desk)) <= {"details", "traffic", "tidy"}
+    assert set(commands.can(session)) == {"message", "traffic", "tidy"}
 
 
 def test_a_capture_is_watched_like_a_cluster(packets):

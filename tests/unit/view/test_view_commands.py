@@ -1,101 +1,212 @@
-"""What a view may ask: checked arguments, sentences, and who answers."""
+"""A view's commands: what they do, which arguments they accept, and who answers."""
 
-import threading
+import json
+import queue
 
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.core import Finished, LocalProtocolError
-from p2pkit.protocols import Kademlia, Rumor
-from p2pkit.view import commands
-from p2pkit.view.commands import FULL, MOST_WAITING, Clockwork, Workers
-from p2pkit.view.messages import sentence
+from p2pkit.cluster.live.flying import in_flight
+from p2pkit.core import LocalProtocolError
+from p2pkit.protocols import PROTOCOLS, Kademlia, Rumor
+from p2pkit.view import commands, panels
+from p2pkit.view.messages import Settings, sentence
+from p2pkit.view.session import Session
+from p2pkit.view.workers import FULL, MAX_WAITING, Workers
+from tests.sim.test_rewind import run_cell, state
+
+
+class Hands:
+    """A session without its threads, and without a browser."""
+
+    def __init__(self, cluster):
+        self.session = Session(cluster, None, Settings())
+
+    def __call__(self, name, **arguments):
+        return self.session.do(name, arguments)
+
+    def wait(self, ticks):
+        for _ in range(ticks):
+            self.session.desk.clock.tick()
+        self.session.refresh()
+
+    @property
+    def about(self):
+        return self.session.hello()["about"]
 
 
 @pytest.fixture
 def cluster():
     with Cluster(Kademlia, nodes=6, carrier="virtual", seed=7) as cluster:
-        yield cluster.wait_ready()
+        cluster.wait_ready().advance(1)
+        yield cluster
 
 
 @pytest.fixture
-def desk(cluster):
-    desk = commands.Desk(cluster, Clockwork(cluster, 1.0, lambda *_: None))
-    yield desk
-    desk.close()
+def do(cluster):
+    hands = Hands(cluster)
+    yield hands
+    hands.session.close()
 
 
-def do(desk, name, **arguments):
-    return commands.read(name, arguments).do(desk)
+def test_nodes_are_killed_restarted_paused_and_resumed_by_name(do, cluster):
+    states = {"kill": "dead", "restart": "alive", "pause": "paused", "resume": "alive"}
+    for name, expected in states.items():
+        assert "n03" in do(name, node="n03")["said"]
+        assert cluster[3].state == expected
 
 
-def test_nodes_are_killed_restarted_paused_and_resumed_by_name(desk, cluster):
-    for name, state in [
-        ("kill", "dead"),
-        ("restart", "alive"),
-        ("pause", "paused"),
-        ("resume", "alive"),
-    ]:
-        assert "n03" in do(desk, name, node="n03")["said"]
-        assert cluster[3].state == state
+def test_an_action_waits_for_time_then_reports_and_plays_its_path(do, cluster):
+    began_s = cluster.now()
+
+    do("act", action="put", node="n02", values={"value": "größer"})
+
+    assert cluster.now() == began_s
+    assert {one["source"] for one in do.about["flights"]} == {"n02"}
+    do.wait(10)
+    assert do.about["history"][-1]["text"].startswith("n02 stored 'größer'")
+    assert do.session.hello()["play"]["hops"][0]["caption"].startswith("n02 asks")
 
 
-def test_a_lookup_finds_and_names_its_path(desk):
-    answer = do(desk, "lookup", node="n02")
+def test_a_broadcast_is_played_when_it_has_stopped_spreading():
+    with Cluster(PROTOCOLS["hyparview"], 8, carrier="virtual", seed=7) as cluster:
+        do = Hands(cluster.wait_ready())
+        do("act", action=do.about["actions"][0]["name"], node="n03")
+        for _ in range(8):
+            do.wait(10)
 
-    assert answer["path"] == ("n02", "lookup")
-    assert answer["said"].startswith("n02 looked up")
-
-
-def test_what_is_published_can_be_got(desk, cluster):
-    said = do(desk, "publish", node="n02", text="hello")["said"]
-
-    assert said.startswith('n02 published "hello": ')
-    key = cluster.trace.of(Finished)[-1].event.target
-    assert cluster[4].get(key) == b"hello"
+        assert len(do.session.hello()["play"]["hops"]) == 7
 
 
-def test_details_are_readable(desk):
-    sections = dict(do(desk, "details", node="n01")["value"])
+@pytest.mark.parametrize("name", ["gnutella", "bitcoin", "serf"])
+def test_messages_in_flight_are_decoded_on_streams_too_and_left_alone(name):
+    with Cluster(PROTOCOLS[name], 3, carrier="virtual", seed=7) as cluster:
+        do, labels = Hands(cluster), set()
+        cluster.kill(2)
+        cluster.at(0.1, "restart", 2)
+        for _ in range(12):
+            do("step")
+            labels |= {one["label"] for one in do.about["flights"]}
 
-    assert list(sections["Counters"][0]) == ["", "sent", "received"]
-    assert "buckets:" in sections["What it holds"]
+        assert labels
+        assert labels <= set(cluster.counters.sent)
+        assert state(run_cell(do("python")["value"])) == state(cluster)
 
 
-def test_loss_and_latency_leave_each_other_alone(desk, cluster):
-    do(desk, "loss", value=0.25)
-    do(desk, "latency", value=0.125)
+def test_the_panel_of_a_node_has_tables_with_names(do, cluster):
+    cluster[1].lookup(5)
 
-    assert cluster.run.link.loss == 0.25
-    assert cluster.run.link.latency.delay_s == 0.125
+    tables = {one["title"]: one for one in do("details", node="n01")["value"]}
+
+    known = {name for row in tables["k-buckets"]["rows"] for name in row["nodes"]}
+    assert known == set(cluster.graph().successors("n01"))
+    message = tables["Latest messages"]["rows"][0]["message"]
+    decoded = Kademlia.codec.decode(bytes.fromhex(message["hex"]))
+    assert type(decoded).__name__ == message["label"] == "Reply"
+    assert dict(message["fields"])["sender_id"].endswith(f"({message['source']})")
 
 
-def test_churn_takes_nodes_and_brings_them_back(desk, cluster):
-    do(desk, "churn", value=60)
+def test_a_long_message_keeps_its_fields_and_its_first_bytes():
+    with Cluster(PROTOCOLS["hyparview"], 2, carrier="virtual", seed=7) as cluster:
+        do = Hands(cluster.wait_ready())
+        with cluster.frames() as feed:
+            cluster[0].broadcast(bytes(3000))
+            cluster.advance(0.2)
+            marks = [mark for frame in feed.take(0) for mark in frame.marks]
+
+        found = panels.mark_content(
+            do.session.desk, max(marks, key=lambda x: x.size_bytes)
+        )
+
+    assert found["size_bytes"] > 3000 > len(found["hex"])
+    assert any("(3000 bytes)" in text for _, text in found["fields"])
+
+
+def test_loss_and_latency_leave_each_other_alone(do):
+    do("loss", value=0.25)
+    do("latency", value=0.125)
+
+    assert (do.about["loss"], do.about["latency_s"]) == (0.25, 0.125)
+
+
+def test_a_link_has_one_fault_at_a_time(do, cluster):
+    do("link", a="n01", b="n02", latency_s=0.2)
+    do("link", a="n02", b="n01", cut=True)
+    do("link", a="n03", b="n01", cut=True)
+    assert len(cluster.run.rules) == 2
+
+    do("link", a="n01", b="n02")
+    assert len(cluster.run.rules) == 1
+
+
+def test_churn_takes_nodes_and_brings_them_back(do, cluster):
+    do("churn", value=60)
     ends = [cluster.advance(1) or cluster.alive for _ in range(20)]
 
     assert 0 < min(map(len, ends)) < 6
-    do(desk, "churn", value=0)
-    assert [one.state for one in cluster] == ["alive"] * 6
-    before = len(cluster.trace)
+    do("churn", value=0)
+    assert len(cluster.alive) == 6
     cluster.advance(20)
-    assert [one.state for one in cluster] == ["alive"] * 6
-    assert len(cluster.trace) >= before
+    assert len(cluster.alive) == 6
 
 
-def test_virtual_time_runs_and_halts(desk, cluster):
-    moved = threading.Event()
-    desk.clockwork = Clockwork(cluster, 50.0, lambda *_: moved.set())
-    began_s = cluster.now()
+def test_undo_restores_the_cluster_and_the_controls(do, cluster):
+    do("churn", value=30)
+    do.wait(40)
+    do("kill", node="n01")
+    before = state(cluster)
+    do("loss", value=0.5)  # at the same moment
+    do("churn", value=0)
+    do.wait(10)
 
-    do(desk, "run")
-    assert moved.wait(10)
-    do(desk, "halt")
+    line = do.about["history"][2]
+    do("rewind", at_s=line["at_s"], keep=line["keep"])
 
-    stood_s = cluster.now()
-    assert stood_s > began_s
-    assert not desk.clockwork.is_running
-    assert cluster.now() == stood_s
+    assert state(cluster) == before
+    assert (do.about["loss"], do.about["churn"]) == (0, 30)
+    assert [one["text"] for one in do.about["history"]][1:] == ["Killed n01."]
+    do("churn", value=0)
+    cluster.advance(30)
+    assert len(cluster.alive) == 5
+
+
+def test_the_cell_reproduces_everything_done_by_hand(do, cluster):
+    do("act", action="put", node="n02", values={"value": 'a "b"'})
+    do("drop", id=in_flight(cluster.run)[1].entry[1])
+    for _ in range(4):
+        do("step")
+    do.wait(7)
+    do("partition", nodes=["n01", "n04"])
+    do("link", a="n00", b="n02", latency_s=0.2)
+    do("latency", value=0.03)
+    do("churn", value=30)
+    do("add")
+    do.wait(50)
+    do("link", a="n00", b="n02")
+    do("rewind", at_s=cluster.now() - 1)
+    do("heal")
+    do("churn", value=0)
+    do("act", action="get", node="n05", values={"value": 'a "b"'})
+    do.wait(3)
+
+    cell = do("python")["value"]
+
+    assert "cluster.advance(0.35)\n" in cell
+    with run_cell(cell) as again:
+        assert state(again) == state(cluster)
+
+
+def test_on_real_sockets_the_cell_repeats_the_steps():
+    with Cluster(Kademlia, nodes=4, processes=1, seed=7, progress="none") as cluster:
+        do = Hands(cluster)
+        do("kill", node="n01")
+        do("link", a="n00", b="n02", cut=True)
+        cell = do("python")["value"]
+        assert not {"drop", "rewind", "step"} & set(do.about["can"])
+
+    with run_cell(cell) as again:
+        assert [one.state for one in again] == ["alive", "dead", "alive", "alive"]
+        assert again.run.newsroom.faults_of_link("n00", "n02")
 
 
 @pytest.mark.parametrize(
@@ -105,68 +216,58 @@ def test_virtual_time_runs_and_halts(desk, cluster):
         ("kill", {}, "missing required field `node`"),
         ("kill", {"node": 3}, "Expected `str`"),
         ("kill", {"node": "n" * 101}, "length <= 100"),
+        ("kill", {"node": "n99"}, "no node n99"),
         ("loss", {"value": 2}, "<= 1.0"),
-        ("loss", {"value": "all"}, "Expected `float`"),
         ("latency", {"value": -1}, ">= 0"),
-        ("speed", {"value": 0}, "> 0"),
-        ("step", {"messages": 10**9}, "<= 10000"),
+        ("run", {"speed": 0}, "> 0"),
         ("churn", None, "missing required field"),
+        ("partition", {"nodes": []}, "nodes on both sides"),
+        ("link", {"a": "n01", "b": "n01"}, "two different nodes"),
+        ("drop", {"id": 0}, "already arrived"),
+        ("act", {"action": "fly", "node": "n01"}, "has no action 'fly'"),
+        ("message", {"frame": 99, "index": 0}, "no longer in the recording"),
+        ("switch", {"protocol": "chord", "virtual": True}, "this view cannot switch"),
     ],
 )
-def test_what_is_not_in_the_table_is_a_sentence(name, arguments, said):
+def test_an_invalid_command_changes_nothing(do, cluster, name, arguments, said):
+    count = cluster.journal.count
+
     with pytest.raises(LocalProtocolError) as caught:
-        commands.read(name, arguments)
+        do.session.do(name, arguments)
 
     assert said in str(caught.value)
+    assert (cluster.journal.count, do.about["history"]) == (count, [])
 
 
-def test_a_node_that_is_not_there_is_a_sentence(desk):
-    with pytest.raises(LocalProtocolError, match="no node n99"):
-        do(desk, "kill", node="n99")
+def test_a_cluster_with_a_topology_offers_no_new_node(do):
+    assert "add" in commands.can(do.session)
+    with Cluster(Rumor, nodes=4, carrier="virtual", topology="ring") as ring:
+        assert "add" not in commands.can(Hands(ring).session)
 
 
-def test_a_cluster_offers_what_it_can(desk):
-    there = commands.can(desk)
-    assert {"lookup", "publish", "step", "run", "details"} <= set(there)
-    assert "step" not in commands.can(commands.Desk(desk.cluster, None))
-
-    with Cluster(Rumor, nodes=4, carrier="virtual", seed=7) as rumor:
-        offered = commands.can(commands.Desk(rumor, None))
-    assert "publish" in offered
-    assert "lookup" not in offered
-
-
-def test_a_command_of_a_bug_or_a_closed_cluster_is_answered(desk, cluster):
-    answers = []
-    workers = Workers(desk, lambda record: None)
-    answered = threading.Semaphore(0)
-
-    def answer(text):
-        answers.append(text)
-        answered.release()
-
+def test_a_command_to_a_closed_cluster_is_answered(do, cluster):
+    answers, workers = queue.Queue(), Workers(do.session.do)
     workers.start()
     cluster.close()
-    workers.ask({"name": "kill", "args": {"node": "n01"}, "call": "7"}, answer)
-    workers.ask({"name": "details"}, answer)
 
-    assert answered.acquire(timeout=10)
-    assert answered.acquire(timeout=10)
+    workers.ask({"name": "kill", "args": {"node": "n01"}, "call": "7"}, answers.put)
+
+    answer = json.loads(answers.get(timeout=30))
     workers.close()
-    assert all('"ok":false' in one and '"error":"' in one for one in answers)
+    assert (answer["ok"], answer["call"]) == (False, "7")
+    assert "closed" in answer["error"]
 
 
-def test_commands_that_wait_are_bounded(desk):
-    answers = []
-    workers = Workers(desk, lambda record: None)  # not started: nobody works
+def test_commands_that_wait_are_bounded(do):
+    answers, workers = [], Workers(do.session.do)  # not started
 
-    for _ in range(MOST_WAITING + 3):
+    for _ in range(MAX_WAITING + 3):
         workers.ask({"name": "details", "args": {"node": "n01"}}, answers.append)
 
     assert len(answers) == 3
     assert all(FULL in one for one in answers)
 
 
-def test_an_error_is_told_in_one_line():
+def test_an_error_is_reported_in_one_line():
     assert sentence(LocalProtocolError("two\n lines")) == "two lines"
     assert sentence(KeyError("x")) == "KeyError: 'x'"

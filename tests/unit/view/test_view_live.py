@@ -1,5 +1,7 @@
 """`watch` where nobody can click: a still, shown once, with the calls of a view."""
 
+import json
+import re
 import sys
 from types import SimpleNamespace
 
@@ -120,3 +122,29 @@ def test_watching_in_a_notebook_shows_once_wherever_the_call_stands():
         for cell in book.cells
     ]
     assert pictures == [1, 1, 1]
+
+
+def test_with_a_folder_for_recordings_each_still_becomes_a_page(tmp_path, monkeypatch):
+    monkeypatch.setenv("P2PKIT_RECORDINGS", str(tmp_path / "recordings"))
+    book = run(
+        "from p2pkit import Cluster, watch\n"
+        "from p2pkit.core import Finished\n"
+        "from p2pkit.protocols import Kademlia\n"
+        "a, b = (Cluster(Kademlia, 6, carrier='virtual', seed=7, progress='none')"
+        " for _ in 'ab')\n"
+        "a[1].lookup(5);",
+        "watch(a, path=a.trace.of(Finished)[-1])",
+        "watch(b)",  # it is still open when the kernel ends
+        "for one in a, b:\n    one.advance(1)\n    one.kill(2)\na.close()",
+    )
+
+    for cell, has_path in zip(book.cells[1:3], (True, False), strict=True):
+        [output] = cell.outputs
+        source = re.search(r'<iframe .*src="(.*?)"', output["data"]["text/html"])[1]
+        page = (tmp_path / source).read_text("utf-8")
+        opening = json.loads(re.search(r'id="opening">(.*)</script>', page)[1])
+        first, *later = opening["film"]
+        assert opening["settings"]["at_s"] == first["at_s"]
+        assert {node["state"] for node in first["nodes"]} == {"alive"}
+        assert "dead" in {node["state"] for one in later for node in one["nodes"]}
+        assert bool(opening["play"]["hops"]) is has_path

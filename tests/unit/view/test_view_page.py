@@ -121,7 +121,7 @@ def test_two_pages_have_two_tokens(view, cluster):
 def test_a_taken_port_is_a_sentence_and_leaves_nothing(view, cluster):
     before = threading.active_count()
 
-    with pytest.raises(TransportError, match="use port 0"):
+    with pytest.raises(TransportError, match="pass port=0"):
         watch(cluster, where="browser", port=urlsplit(view.url).port)
 
     assert threading.active_count() == before

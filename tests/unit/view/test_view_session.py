@@ -10,7 +10,7 @@ from p2pkit import Cluster
 from p2pkit.core import Finished
 from p2pkit.protocols import Kademlia
 from p2pkit.view import still
-from p2pkit.view.messages import MOST_LINES, Settings, readable
+from p2pkit.view.messages import Settings
 from p2pkit.view.picture import THE_KEY
 from p2pkit.view.session import ENDED, Session
 
@@ -196,9 +196,39 @@ def test_the_model_is_what_pyvis_makes_of_the_overlay(session, cluster):
     assert model["options"]["physics"]["enabled"] is False
 
 
-def test_nested_data_is_cut_where_it_is_too_long():
-    text = readable({"rows": [{"number": i} for i in range(1000)]})
+def test_a_rewind_in_python_cuts_the_film_of_every_view(session, cluster):
+    cluster.advance(1)
+    cluster.kill(2)
+    cluster.advance(1)
+    at_s = cluster.now()
+    cluster.kill(4)
+    cluster.add(2)
+    cluster.partition([[0], [1, 3]])
+    cluster.advance(30)
+    session.catch_up()
 
-    assert text.splitlines()[:2] == ["rows:", "  - number: 0"]
-    assert text.endswith("more lines")
-    assert len(text.splitlines()) == MOST_LINES + 1
+    cluster.rewind(at_s)
+    cluster.kill(5)
+    session.catch_up()
+
+    ear = Ear()
+    session.join(ear)
+    states, edges = fold(ear.heard)
+    assert states == {node.name: node.state for node in cluster}
+    assert {edge[:2] for edge in edges} == set(cluster.graph().edges)
+    notes = session.reel.film.scene().notes.values()
+    assert [one.text for one in notes] == ["n02 killed", "n05 killed"]
+    assert session.reel.film.scene(at_s - 1.5).nodes["n02"].state == "alive"
+
+
+def test_a_closed_cluster_leaves_no_thread_of_its_view(cluster):
+    before = set(threading.enumerate())
+    Session(cluster, None, Settings()).start()
+    threads = set(threading.enumerate()) - before
+
+    cluster.close()
+
+    for one in threads:
+        one.join(30)
+    assert threads
+    assert not any(one.is_alive() for one in threads)

@@ -8,7 +8,7 @@ pytest.importorskip("anywidget")
 
 from p2pkit import Cluster, watch
 from p2pkit.protocols import Kademlia
-from p2pkit.view.session import FOLDER
+from p2pkit.view.keepsake import FOLDER
 
 
 @pytest.fixture

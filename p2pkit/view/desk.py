@@ -1,0 +1,243 @@
+"""The desk: the cluster that a view's commands work on, its clock and its history."""
+
+from __future__ import annotations
+
+import threading
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
+from typing import Any, NamedTuple
+
+from p2pkit import faults
+from p2pkit.cluster.director import Director, director
+from p2pkit.cluster.live.journal import spans, state_of
+from p2pkit.core import ClusterError, LocalProtocolError, format_address
+from p2pkit.view.messages import sentence
+
+MAX_HISTORY = 100
+"""Maximum lines of history kept."""
+
+
+class Line(NamedTuple):
+    """One line of the history: something done by hand, or its outcome."""
+
+    at_s: float
+    text: str
+    ok: bool = True
+    keep: int | None = None  # calls in the journal before it; None for an outcome
+
+
+class Desk:
+    """What commands work on.
+
+    `cluster` is a `Cluster`, or anything with `frames`, `now` and nodes, such as a
+    capture that is played. `speed` is that of virtual time.
+    """
+
+    def __init__(self, cluster: Any, speed: float = 1.0) -> None:
+        self.cluster, self.run = cluster, getattr(cluster, "run", None)
+        is_virtual = self.run is not None and self.run.is_virtual
+        self.clock = Clock(cluster, speed) if is_virtual else None
+        self.director: Director | None = director(cluster) if self.run else None
+        self.history: deque[Line] = deque(maxlen=MAX_HISTORY)
+        self.outcomes: deque[Any] = deque()  # of actions, until the session shows them
+        self.churning = Churning(cluster)
+        # Where the view began: a rewind goes no further back.
+        self.first = cluster.journal.count if self.run else 0
+        self.first_s: float = cluster.now()
+
+    def index(self, name: str) -> int:
+        """Return the index of a node by its name."""
+        for index, node in enumerate(self.cluster):
+            if node.name == name:
+                return index
+        reason = f"there is no node {name} in this cluster"
+        raise LocalProtocolError(reason)
+
+    def address(self, name: str) -> str:
+        """Return ``HOST:PORT`` of a node by its name."""
+        return format_address(list(self.cluster)[self.index(name)].address)
+
+    def change(self, do: Callable[[], str]) -> str:
+        """Change the cluster, and add the sentence that `do` returns to the history."""
+        with self.clock.held() if self.clock else nullcontext():
+            at_s, keep = self.cluster.now(), self.cluster.journal.count
+            text = do()
+            self.history.append(Line(at_s, text, keep=keep))
+        return text
+
+    def on_rewind(self, at_s: float) -> None:
+        """Forget what the cluster has undone."""
+        self.run, count = self.cluster.run, self.cluster.journal.count
+        self.first, self.first_s = min(self.first, count), min(self.first_s, at_s)
+        kept = [
+            one
+            for one in self.history
+            if one.at_s < at_s or (one.keep is not None and one.keep < count)
+        ]
+        self.history = deque(kept, MAX_HISTORY)
+        self.outcomes.clear()
+        self.churning.forget(count)
+
+    def state(self) -> dict[str, Any]:
+        """Return what the controls of a view show."""
+        if self.run is None or self.director is None:
+            return {}
+        link = self.run.link or self.run.carrier.default_link
+        outcomes = reversed(list(self.director.outcomes))
+        latest = next((one for one in outcomes if one.name == "workload"), None)
+        state = {
+            "loss": link.loss,
+            "latency_s": getattr(link.latency, "delay_s", 0.0),
+            "churn": self.churning.per_minute,
+            "is_working": not self.director.is_paused,
+            "ticker": latest and {"text": latest.text, "ok": latest.ok},
+            "history": [one._asdict() for one in list(self.history)],
+        }
+        if self.clock is not None:
+            state |= {"is_running": self.clock.is_running, "speed": self.clock.speed}
+            state |= {"now_s": self.run.carrier.now(), "error": self.clock.error}
+        return state
+
+    def close(self) -> None:
+        """Stop the clock and the churn."""
+        if self.clock is not None:
+            self.clock.halt()
+        if self.run is not None and not self.run.watching.is_closed:
+            self.churning.set(0)
+
+
+TICK_S = 0.05
+"""Wall time between two spans of virtual time."""
+
+END_S = 5.0
+"""Maximum seconds to wait for the clock's thread."""
+
+
+class Clock:
+    """Lets the time of a virtual cluster pass at `speed` times the wall clock's."""
+
+    def __init__(self, cluster: Any, speed: float) -> None:
+        self.cluster, self.speed = cluster, speed
+        self.error = ""  # why it stopped by itself
+        self._lock = threading.Lock()
+        self._halt = threading.Event()
+        self._thread: threading.Thread | None = None
+
+    @property
+    def is_running(self) -> bool:
+        """Whether time passes by itself."""
+        return self._thread is not None and self._thread.is_alive()
+
+    def run(self) -> None:
+        """Start the clock unless it runs."""
+        with self._lock:
+            if not self.is_running:
+                self._halt, self.error = threading.Event(), ""
+                self._thread = threading.Thread(
+                    target=self._work, name="virtual time", daemon=True
+                )
+                self._thread.start()
+
+    def halt(self) -> None:
+        """Stop the clock, and wait until it has stopped."""
+        with self._lock:
+            self._halt.set()
+            if self._thread is not None:
+                self._thread.join(END_S)
+
+    @contextmanager
+    def held(self) -> Iterator[None]:
+        """Keep other threads out of the cluster, at a point that a replay can reach."""
+        with self.cluster.journal.lock, self.cluster.run.carrier.turns:
+            if self.cluster.now() > self._last_call_s():
+                # A cell's advance() may have been interrupted between two events of
+                # the same moment.
+                self.cluster.run.carrier.advance(0.0)
+            yield
+
+    def tick(self) -> None:
+        """Let one span pass. Spans add up to round numbers, for "Copy as Python"."""
+        cluster = self.cluster
+        with cluster.journal.lock, cluster.run.carrier.turns:
+            now_s, base_s = cluster.now(), self._last_call_s()
+            until_s = base_s + round(now_s - base_s + TICK_S * self.speed, 9)
+            for span_s in spans(now_s, until_s):
+                cluster.advance(span_s)
+            cluster.journal.checkpoints.append(state_of(cluster.run))
+
+    def _last_call_s(self) -> float:
+        journal = self.cluster.journal
+        last_s = (
+            journal.entries[-1].after.at_s if journal.entries else journal.started_s
+        )
+        return float(last_s)
+
+    def _work(self) -> None:
+        try:
+            while not self._halt.wait(TICK_S):
+                self.tick()
+        except Exception as error:  # noqa: BLE001  # shown in the view
+            self.error = f"Virtual time stopped: {sentence(error)}"
+
+
+DOWNTIME_S = 5.0
+"""Seconds of the run until a node that left comes back."""
+
+LEFT_ALONE = 2
+"""Nodes that stay, so that there is an overlay to come back to."""
+
+MIN_STAY_S = 0.1
+"""Mean session length where the rate asks for more than the nodes can do."""
+
+
+class _Setting(NamedTuple):
+    count: int  # calls in the journal when it held
+    per_minute: float = 0.0
+    churn: Any = None
+    nodes: tuple[int, ...] = ()
+
+
+class Churning:
+    """Sets how fast a cluster's nodes leave and return, by `Cluster.churn`."""
+
+    def __init__(self, cluster: Any) -> None:
+        self._cluster = cluster
+        self._settings = [_Setting(0)]  # all so far, since a rewind brings one back
+        self._lock = threading.Lock()
+
+    @property
+    def per_minute(self) -> float:
+        """How many nodes leave in a minute."""
+        return self._settings[-1].per_minute
+
+    def set(self, per_minute: float) -> None:
+        """Set how many nodes leave in a minute; 0 brings back those that are away."""
+        cluster = self._cluster
+        with self._lock:
+            if (last := self._settings[-1]).churn is not None:
+                last.churn.stop()
+                self._settings.append(_Setting(cluster.journal.count))
+                if away := [i for i in last.nodes if cluster[i].state == "dead"]:
+                    cluster.restart(away)
+            if per_minute:
+                self._begin(per_minute)
+
+    def forget(self, count: int) -> None:
+        """Return to the setting that held after so many calls in the journal."""
+        self._settings = [one for one in self._settings if one.count <= count]
+
+    def _begin(self, per_minute: float) -> None:
+        nodes = enumerate(self._cluster)
+        alive = [i for i, one in nodes if one.state == "alive"][LEFT_ALONE:]
+        if not alive:
+            reason = (
+                f"churn needs more than {LEFT_ALONE} live nodes: add or restart one"
+            )
+            raise ClusterError(reason)
+        stay_s = max(round(60 * len(alive) / per_minute - DOWNTIME_S, 1), MIN_STAY_S)
+        stay, away = faults.Memoryless(mean_s=stay_s), faults.Always(mean_s=DOWNTIME_S)
+        churn = self._cluster.churn(faults.Churn(session=stay, downtime=away), alive)
+        churn.__enter__()
+        count = self._cluster.journal.count
+        self._settings.append(_Setting(count, per_minute, churn, tuple(alive)))

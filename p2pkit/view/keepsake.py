@@ -1,0 +1,41 @@
+"""Keepsakes: the latest still of a view, where Jupyter finds it when it saves.
+
+A kernel that restarts can no longer update the notebook with what it last showed. Its
+server can, from a folder that both know.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from pathlib import Path
+
+FOLDER = "P2PKIT_STILLS"
+"""The environment variable that names the folder; `p2pkit lab` sets it."""
+
+EVERY = 100
+"""Messages of a view between two stills: five seconds of a busy overlay."""
+
+
+class Keepsake:
+    """A port of a session that saves a still instead of sending to a browser.
+
+    `name` is the view's, of letters, digits and dashes. `draw` returns the still as
+    HTML.
+    """
+
+    def __init__(self, name: str, draw: Callable[[], str]) -> None:
+        folder = os.environ.get(FOLDER)
+        self._file = Path(folder) / f"{name}.html" if folder else None
+        self._draw, self._count = draw, 0
+
+    def send(self, text: str) -> None:
+        """Count a message; save a still now and then, and at the end."""
+        self._count += text.startswith('{"type":"frames"')
+        is_due = self._count >= EVERY or text.startswith('{"type":"ended"')
+        if is_due and self._file is not None and self._file.parent.is_dir():
+            self._count = 0
+            # A reader finds the old file or the new one, never half of one.
+            half = self._file.with_suffix(".part")
+            half.write_text(self._draw(), "utf-8")
+            half.replace(self._file)

@@ -1,0 +1,154 @@
+"""What the side panel shows of a node, a link and a message, as plain data.
+
+A panel is a list of sections. A section has a `title`, and either `text` or a table:
+`columns`, and `rows` with `cells` and the `nodes` that each row refers to.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+from p2pkit.cluster.live.flying import in_flight, payloads
+from p2pkit.core import Contact, Counters, RemoteProtocolError, format_address, short
+from p2pkit.observe.frames import Fields, Mark, fields_of
+from p2pkit.view.desk import Desk
+
+Section = dict[str, Any]
+
+MAX_BYTES_SHOWN = 512
+"""Maximum bytes of a message in its hex dump."""
+
+MAX_RECENT = 12
+"""Maximum messages listed for a node."""
+
+MAX_FLIGHTS = 300
+"""Maximum messages in flight that are drawn, the next to arrive."""
+
+MIN_ID = 1 << 48
+"""Smaller numbers in a message are not taken for node ids."""
+
+
+def node_sections(desk: Desk, name: str) -> list[Section]:
+    """Return a node's tables, counters and latest messages."""
+    index = desk.index(name)
+    if desk.director is None:
+        return []
+    names, rows = desk.run.newsroom.names, []
+    for one in desk.cluster.recent(index)[: -MAX_RECENT - 1 : -1]:
+        peer = names.of_address(one.peer)
+        way = {"sent": "to", "heard": "from", "lost": "lost:"}[one.way]
+        ends = (peer, name) if one.way == "heard" else (name, peer)
+        told = content(desk, one.data, len(one.data))
+        kind = one.kind or told["label"]
+        message = {"source": ends[0], "target": ends[1], "at_s": one.at_s}
+        message |= {**told, "label": kind, "ok": one.way != "lost"}
+        cells = [f"{one.at_s:.3f} s", kind, f"{way} {peer}", f"{len(one.data):,}"]
+        rows.append({"cells": cells, "nodes": [peer], "message": message})
+    recent = {"title": "Latest messages", "columns": ["time", "type", "peer", "bytes"]}
+    return [
+        *desk.director.tables(index),
+        recent | {"rows": rows},
+        _counters(desk.cluster.counters_of(index)),
+    ]
+
+
+def link_sections(desk: Desk, a: str, b: str) -> list[Section]:
+    """Return the traffic between two nodes, and their packets if they are captured."""
+    tallies = desk.cluster.traffic(desk.index(a), desk.index(b))
+    rows = [(kind, x.messages, x.payload_bytes) for kind, x in tallies.items()]
+    sections = [
+        _table("Traffic in both directions", ("type", "messages", "bytes"), rows)
+    ]
+    if (packets := getattr(desk.cluster, "captured", None)) is not None:
+        text = packets.recent(desk.address(a), desk.address(b))
+        sections.append({"title": "Packets, the latest first", "text": text})
+    return sections
+
+
+def _counters(counters: Counters) -> Section:
+    rows: list[Sequence[Any]] = []
+    for kind in dict.fromkeys([*counters.sent, *counters.received]):
+        both = counters.sent.get(kind), counters.received.get(kind)
+        rows.append((kind, *(one.messages if one else 0 for one in both)))
+    rows += [(f"dropped: {why}", n, "") for why, n in counters.dropped.items()]
+    rows += [(f"rejected: {why}", "", n) for why, n in counters.rejected.items()]
+    return _table("Counters", ("type", "sent", "received"), rows)
+
+
+def _table(
+    title: str, columns: Sequence[str], rows: Iterable[Sequence[Any]]
+) -> Section:
+    cells = ([f"{x:,}" if isinstance(x, int) else x for x in row] for row in rows)
+    plain = [{"cells": one, "nodes": []} for one in cells]
+    return {"title": title, "columns": list(columns), "rows": plain}
+
+
+def mark_content(desk: Desk, mark: Mark) -> dict[str, Any]:
+    """Return the fields and bytes of a message that was recorded."""
+    return content(desk, mark.data, mark.size_bytes, mark.fields) | {
+        "label": mark.label
+    }
+
+
+def content(
+    desk: Desk, data: bytes, size_bytes: int, fields: Fields = ()
+) -> dict[str, Any]:
+    """Return a message's type, fields and bytes; `data` may be only its beginning."""
+    found: dict[str, Any] = {"label": "bytes", "size_bytes": size_bytes}
+    found |= {"hex": data[:MAX_BYTES_SHOWN].hex(), "fields": fields}
+    if desk.run is None:
+        return found | {"note": "Select the link to read the packets of a capture."}
+    if len(data) < size_bytes:
+        return found
+    try:
+        message = desk.run.on_wire.codec.decode(data)
+    except RemoteProtocolError as error:
+        return found | {"note": f"These bytes do not decode: {error.reason}."}
+    names = desk.run.newsroom.names
+    rows = [
+        (name, _named(getattr(message, name), names) or text)
+        for name, text in fields_of(message)
+        if getattr(message, name) is not None  # optional, and not on the wire
+    ]
+    return found | {"label": type(message).__name__, "fields": rows}
+
+
+def _named(value: Any, names: Any) -> str:
+    """Return a value in terms of node names or as text; empty if it is neither."""
+    match value:
+        case Contact():
+            return str(names.of_contact(value))
+        case (str(), int()):
+            name, address = names.of_address(tuple(value)), format_address(value)
+            return address if name == address else f"{address} ({name})"
+        case int() if value >= MIN_ID:
+            name = names.of_id(value)
+            return f"{short(value)}… ({name})" if name else f"{short(value)}…"
+        case bytes() if len(value) > 4 and value.isascii():
+            text = value.decode()
+            return (
+                repr(text[:80]) + "…" * (len(text) > 80) if text.isprintable() else ""
+            )
+        case [_, *_] if not isinstance(value, Mapping):
+            parts = [_named(one, names) for one in value[:20]]
+            return ", ".join(parts) + ", …" * (len(value) > 20) if all(parts) else ""
+    return ""
+
+
+def flights(desk: Desk) -> list[dict[str, Any]]:
+    """Return the messages in flight in virtual time, each with its content."""
+    with desk.run.carrier.turns:
+        flying = in_flight(desk.run)[:MAX_FLIGHTS]
+        data = payloads(flying)
+    return [
+        {
+            "id": one.entry[1],
+            "source": one.source,
+            "target": one.target,
+            "arrives_s": one.arrives_s,
+            "is_stream": one.stream is not None,
+            **content(desk, payload, len(payload)),
+        }
+        for one, payload in zip(flying, data, strict=True)
+    ]

@@ -1,0 +1,113 @@
+"""Recordings: a view saved as one HTML page that needs no server."""
+
+from __future__ import annotations
+
+import atexit
+import html
+import secrets
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from p2pkit.observe.frames import Frame
+from p2pkit.view import panels
+from p2pkit.view.browser import page, policy
+from p2pkit.view.messages import encoded
+from p2pkit.view.reel import OPENING_ITEMS
+from p2pkit.view.session import Session
+
+FOLDER = "P2PKIT_RECORDINGS"
+"""The environment variable that names a folder for recordings in place of stills."""
+
+MAX_CONTENT_BYTES = 400_000
+"""Maximum size of the fields and bytes of all messages in a page."""
+
+MAX_NODES = 100
+"""Maximum cluster size for which a page holds every node's tables."""
+
+
+def save(session: Session, path: Path, *, autoplay: bool) -> None:
+    """Write the end of a session's film, see `LiveView.save`."""
+    frames = session.reel.end()
+    hello = session.hello(live=False, frames=frames)
+    hello["about"]["autoplay"] = autoplay
+    nearest_first = frames if autoplay else frames[::-1]
+    _write(path, hello | _tables(session) | _contents(session, nearest_first))
+
+
+def _write(path: Path, hello: dict[str, Any]) -> None:
+    hello["about"] = hello["about"] | {"flights": None, "ticker": None}
+    rules = policy("p2pkit", connect="'none'")
+    start = "mount(document.body, filePort(opening))"
+    path.write_text(page(start, rules, "p2pkit", encoded(hello)), "utf-8")
+
+
+def _tables(session: Session) -> dict[str, Any]:
+    desk = session.desk
+    if session.is_over or desk.director is None or len(desk.cluster) > MAX_NODES:
+        return {}
+    if desk.run.watching.is_closed:
+        return {}
+    nodes = {one.name: desk.director.tables(one.name) for one in desk.cluster}
+    return {"tables": {"at_s": desk.cluster.now(), "nodes": nodes}}
+
+
+def _contents(session: Session, frames: Sequence[Frame]) -> dict[str, Any]:
+    """Return the content of as many messages as fit, by frame number and index."""
+    found, left_bytes = {}, MAX_CONTENT_BYTES
+    for frame in frames:
+        for index, mark in enumerate(frame.marks):
+            if mark.kind == "message" and left_bytes > 0:
+                content = panels.mark_content(session.desk, mark)
+                found[f"{frame.number} {index}"] = content
+                left_bytes -= len(encoded(content))
+    return {"contents": found}
+
+
+class Recorder:
+    """Records a session into a folder; the page opens at the moment that it began.
+
+    The page is written at once, and again when the recording ends: with the session,
+    with this process, or when the page is full.
+    """
+
+    def __init__(self, session: Session, folder: Path) -> None:
+        folder.mkdir(parents=True, exist_ok=True)
+        self.path, self.session = folder / f"{secrets.token_hex(6)}.html", session
+        self._first = session.hello(live=False) | _tables(session)
+        _write(self.path, self._first)
+        session.follow(self)
+        session.start()
+        atexit.register(self.close)
+
+    @property
+    def frame(self) -> str:
+        """HTML that embeds the page from a folder ``recordings`` next to it."""
+        title = html.escape(f"Recording: {self._first['about']['title']}")
+        source = f"recordings/{self.path.name}"
+        return (
+            f'<iframe class="recording" loading="lazy" src="{source}" '
+            f'title="{title}"></iframe>'
+        )
+
+    def send(self, text: str) -> None:
+        """Receive a message of the session, as a port does."""
+        if text.startswith('{"type":"ended"'):
+            self._finish()
+        elif self.session.reel.film.items > OPENING_ITEMS:
+            self.session.stop()
+
+    def close(self) -> None:
+        """End the recording, and write the page."""
+        self.session.catch_up()
+        self.session.close()
+
+    def _finish(self) -> None:
+        atexit.unregister(self.close)
+        frames = self.session.reel.beginning()
+        last = self.session.hello(live=False, frames=frames)
+        hello = self._first | {name: last[name] for name in ("film", "colors")}
+        hello["places"] = last["places"] | self._first["places"]
+        if len(frames) > 1:
+            hello["settings"] = hello["settings"] | {"at_s": frames[0].at_s}
+        _write(self.path, hello | _contents(self.session, frames))

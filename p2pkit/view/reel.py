@@ -1,0 +1,170 @@
+"""The reel: a view's recording and the places of its nodes, as messages to a view."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import accumulate
+from typing import Any
+
+from msgspec.structs import replace
+
+from p2pkit.core import LocalProtocolError
+from p2pkit.observe.frames import Film, Frame, Mark
+from p2pkit.view.browser import overlay_model
+from p2pkit.view.layout import Layouter, Place
+from p2pkit.view.messages import plain_frame
+from p2pkit.view.picture import MESSAGE_COLORS, THE_KEY, message_colors
+
+FILM_ITEMS = 150_000
+"""How much a view keeps to look back at, in `Frame.items`."""
+
+OPENING_ITEMS = 20_000
+"""How much of that a tab receives when it opens, or a saved page: a few megabytes."""
+
+
+class Reel:
+    """The film and the places of one view; not thread-safe.
+
+    `layout` is as for `still`. `id_bits` is guessed from the ids if not given.
+    `important` are the message types that get a color; if empty, the first ones seen.
+    """
+
+    def __init__(
+        self,
+        layout: str | Mapping[str, Place] | None,
+        id_bits: int | None = None,
+        important: Sequence[str] = (),
+    ) -> None:
+        self.film, self._layouter = Film(FILM_ITEMS), Layouter(layout, id_bits)
+        self.key: int | None = None  # what the path is about, if it is a lookup's
+        self.colors = message_colors(important[: len(MESSAGE_COLORS)])
+        self._is_declared = bool(important)
+        self._number = self._offset = 0  # of the last frame; added to a feed's numbers
+
+    @property
+    def places(self) -> dict[str, Place | None]:
+        """Where each node is, and the key."""
+        return {**self._layouter.places, **self.place_of_key()}
+
+    def place_of_key(self) -> dict[str, Place | None]:
+        """Return the key as one of the places: None where the layout has none."""
+        if self.key is None:
+            return {}
+        return {THE_KEY: self._layouter.place_of_key(self.key)}
+
+    def append(self, frames: Sequence[Frame], now_s: float) -> dict[str, Any]:
+        """Add frames; return the message that sends them to views.
+
+        In it, `after` is the number of the frame before, so a view notices a gap.
+        """
+        after = self._number
+        if self._offset:
+            frames = [replace(one, number=one.number + self._offset) for one in frames]
+        for frame in frames:
+            self.film.append(frame)
+            self._number = frame.number
+        # A copy of the scene for each batch of counters would cost more than they do.
+        is_due = any(self._asks_for_places(frame) for frame in frames)
+        places: dict[str, Place | None] = {}
+        if is_due and (moved := self._layouter.update(self.film.scene())):
+            places = {**moved, **self.place_of_key()}
+        marks = (mark for frame in frames for mark in frame.marks)
+        self.add_colors(mark.label for mark in marks if mark.kind == "message")
+        return {
+            "type": "frames",
+            "after": after,
+            "now_s": max(now_s, frames[-1].at_s),
+            "frames": [plain_frame(frame) for frame in frames],
+            "places": places,
+            "colors": self.colors,
+        }
+
+    def add_colors(self, kinds: Iterable[str]) -> None:
+        """Give the remaining colors to new message types, unless some are declared."""
+        if not self._is_declared and len(self.colors) < len(MESSAGE_COLORS):
+            wanted = list(dict.fromkeys([*self.colors, *kinds]))[: len(MESSAGE_COLORS)]
+            if len(wanted) > len(self.colors):
+                self.colors = message_colors(wanted)
+
+    def rewind(self, at_s: float, frames: Sequence[Frame]) -> None:
+        """Cut the film at a time, and continue it with a new feed's first frames."""
+        kept = [one for one in self._frames() if one.at_s < at_s]
+        self.film, self._offset = Film(FILM_ITEMS), self._number
+        for frame in kept:
+            self.film.append(frame)
+        old, whole = self.film.scene(), frames[0]
+        names, edges = {one.name for one in whole.nodes}, set(whole.linked)
+        holding = {(one.at_s, one.text) for one in whole.notes}
+        ended = [
+            replace(note, until_s=at_s)
+            for key, note in old.notes.items()
+            if note.until_s is None and key not in holding
+        ]
+        change = replace(
+            whole,
+            gone=tuple(name for name in old.nodes if name not in names),
+            linked=tuple(edge for edge in whole.linked if edge not in old.edges),
+            unlinked=tuple(edge for edge in old.edges if edge not in edges),
+            notes=(*ended, *whole.notes),
+        )
+        self.append([change, *frames[1:]], at_s)
+
+    def mark(self, number: int, index: int) -> Mark:
+        """Return a mark by the number of its frame and its index there."""
+        for frame in reversed(self.film.between(-1.0, float("inf"))):
+            if frame.number == number and index < len(frame.marks):
+                return frame.marks[index]
+        reason = "this message is no longer in the recording"
+        raise LocalProtocolError(reason)
+
+    def _asks_for_places(self, frame: Frame) -> bool:
+        is_open = self._layouter.layout is None and bool(frame.linked)
+        known = self._layouter.places
+        return (
+            is_open
+            or bool(frame.gone)
+            or any(node.name not in known for node in frame.nodes)
+        )
+
+    def relayout(self, layout: str | None) -> dict[str, Any]:
+        """Lay the overlay out again; return the message that sends the new places."""
+        moved = self._layouter.relayout(layout)
+        return {"type": "places", "places": {**moved, **self.place_of_key()}}
+
+    def opening(self, frames: Sequence[Frame]) -> dict[str, Any]:
+        """Return what a view begins with: these frames, places and pyvis's model."""
+        return {
+            "film": [plain_frame(frame) for frame in frames],
+            "limit": FILM_ITEMS,
+            "places": self.places,
+            "colors": self.colors,
+            "model": overlay_model(self.film.scene(), self._layouter.places),
+        }
+
+    def named(self) -> dict[Any, str]:
+        """Return the name of each node by its id and by its address."""
+        nodes = self.film.scene().nodes.values()
+        return {node.address: node.name for node in nodes} | {
+            node.id: node.name for node in nodes
+        }
+
+    def beginning(self) -> list[Frame]:
+        """Return the first scene and the frames after it, up to `OPENING_ITEMS`."""
+        first, *frames = self._frames()
+        return [first, *frames[: _fitting(frames)]]
+
+    def end(self) -> list[Frame]:
+        """Return the last frames, up to `OPENING_ITEMS`, after their first scene."""
+        first, *frames = self._frames()
+        count = _fitting(frames[::-1])
+        if count < len(frames):
+            first = self.film.scene(frames[-count - 1].at_s).frame()
+        return [first, *(frame for frame in frames if frame.number > first.number)]
+
+    def _frames(self) -> list[Frame]:
+        return [self.film.scene(-1.0).frame(), *self.film.between(-1.0, float("inf"))]
+
+
+def _fitting(frames: Sequence[Frame]) -> int:
+    totals = accumulate(one.items for one in frames)
+    return sum(total <= OPENING_ITEMS for total in totals)

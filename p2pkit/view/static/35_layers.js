@@ -1,0 +1,165 @@
+// Layers: canvases over the drawing, so that what changes often does not redraw the graph.
+
+const THE_KEY = "the key"; // its name among the places
+
+class Layer {
+  constructor(view) {
+    this.view = view;
+    this.stage = view.stage;
+    this.looks = view.looks;
+    this.canvas = make("canvas", { className: "p2p-layer", "aria-hidden": "true" });
+    view.place.append(this.canvas);
+  }
+
+  // Sizes itself to the drawing, and looks where that has moved.
+  begin() {
+    const { canvas, stage } = this;
+    const { clientWidth: wide, clientHeight: high } = stage.holder;
+    const dense = globalThis.devicePixelRatio || 1;
+    if (canvas.width !== Math.round(wide * dense) || canvas.height !== Math.round(high * dense)) {
+      canvas.width = Math.round(wide * dense);
+      canvas.height = Math.round(high * dense);
+    }
+    const context = canvas.getContext("2d");
+    context.setTransform(dense, 0, 0, dense, 0, 0);
+    context.clearRect(0, 0, wide, high);
+    this.scale = stage.network.getScale();
+    this.middle = stage.network.getViewPosition();
+    this.half = { x: wide / 2, y: high / 2 };
+    return context;
+  }
+
+  // Where a node is, or the key, in pixels; null if it has no place.
+  at(name) {
+    const at = this.stage.at(name);
+    return at ? this.toPage(at) : null;
+  }
+
+  toPage({ x, y }) {
+    const { scale, middle, half } = this;
+    return [(x - middle.x) * scale + half.x, (y - middle.y) * scale + half.y];
+  }
+
+  ends(source, target) {
+    const a = this.at(source), b = this.at(target);
+    return a && b ? [...a, ...b] : null;
+  }
+
+  radius(name) {
+    return (this.stage.network.body.nodes[name]?.options.size ?? 5) * this.scale;
+  }
+
+  ring(context, name, color, width, dashes = []) {
+    const at = this.at(name);
+    if (!at) return;
+    Object.assign(context, { strokeStyle: color, lineWidth: width });
+    context.setLineDash(dashes);
+    context.beginPath();
+    context.arc(...at, this.radius(name) + 4.5, 0, 7);
+    context.stroke();
+    context.setLineDash([]);
+  }
+
+  // Text with a rim of the background's color, readable over lines.
+  write(context, text, x, y, color = this.looks.inks.ink) {
+    Object.assign(context, { fillStyle: color, strokeStyle: this.looks.inks.paper, lineWidth: 3, lineJoin: "round", textBaseline: "middle" });
+    context.strokeText(text, x, y);
+    context.fillText(text, x, y);
+  }
+}
+
+// What changes only with the graph or the selection: names, faulty links, highlights.
+class Labels extends Layer {
+  paint() {
+    const { view, stage, looks: { inks } } = this;
+    const context = this.begin(), { node, link } = view.selection;
+    const pointed = [...view.pointed].filter((name) => stage.shown.nodes.has(name));
+    this.paintNeighbors(context, stage.hovered ?? (pointed.length || view.player.hops.length ? null : node));
+    if (link) this.paintLines(context, [link], `${inks.accent}88`, 7);
+    for (const fault of view.scene.faults().filter(isLinkFault)) this.paintFault(context, fault);
+    if (node) this.paintLines(context, pointed.map((name) => [node, name]), inks.accent, 2.5);
+    for (const name of pointed) this.ring(context, name, inks.accent, 4);
+    for (const name of view.picker.names) this.ring(context, name, inks["side-a"], 4);
+    if (node) this.ring(context, node, inks.ink, 2.5);
+    const first = [node, stage.hovered, ...pointed.slice(0, 40)].filter((name) => stage.shown.nodes.has(name));
+    const names = stage.shown.nodes.size <= MAX_LABELS ? stage.shown.nodes.keys() : [];
+    context.textAlign = "left";
+    const taken = [];
+    for (const name of new Set([...first, ...names])) this.name(context, name, taken, first.includes(name));
+  }
+
+  paintNeighbors(context, name) {
+    const { scene } = this.view, { shown } = this.stage;
+    if (!shown.nodes.has(name)) return;
+    const edges = [...scene.edges.values()].filter(([source, target, kind]) =>
+      source === name && shown.nodes.has(target) && this.view.isKindShown(kind));
+    this.paintLines(context, edges, `${this.looks.inks.accent}99`, 1.5);
+  }
+
+  paintLines(context, pairs, color, width) {
+    Object.assign(context, { strokeStyle: color, lineWidth: width });
+    for (const [a, b] of pairs) {
+      const ends = this.ends(a, b);
+      if (ends) line(context, shortened(ends, this.radius(a), this.radius(b)));
+    }
+  }
+
+  paintFault(context, { groups: [[a], [b]], latency_s }) {
+    const ends = this.ends(a, b), { inks } = this.looks;
+    if (!ends) return;
+    const color = latency_s === null ? inks.danger : inks.ink;
+    context.setLineDash(latency_s === null ? [8, 6] : [2, 5]);
+    this.paintLines(context, [[a, b]], color, 3);
+    context.setLineDash([]);
+    Object.assign(context, { font: `600 12px ${FONT}`, textAlign: "center" });
+    this.write(context, latency_s === null ? "✕ cut" : milliseconds(latency_s), (ends[0] + ends[2]) / 2, (ends[1] + ends[3]) / 2, color);
+  }
+
+  // Outward of its node, and only where there is room.
+  name(context, name, taken, always) {
+    const { x, y } = this.stage.at(name);
+    const far = Math.hypot(x, y);
+    const [across, down] = far ? [x / far, y / far] : [0, 1];
+    const away = this.radius(name) + 8;
+    context.font = `${always ? "700 12px" : "11px"} ${FONT}`;
+    const wide = context.measureText(name).width;
+    const [left, top] = this.at(name);
+    const wanted = left + across * away - (across < -0.2 ? wide : across > 0.2 ? 0 : wide / 2);
+    const isInside = left > 0 && left < 2 * this.half.x;
+    const begin = isInside ? clamp(wanted, 2, 2 * this.half.x - wide - 2) : wanted;
+    const box = { left: begin, right: begin + wide, y: top + down * (away + 4) };
+    const isHit = (other) => box.left < other.right && other.left < box.right && Math.abs(box.y - other.y) < 11;
+    if (!always && taken.some(isHit)) return;
+    taken.push(box);
+    this.write(context, name, begin, box.y, always ? this.looks.inks.ink : this.looks.inks.muted);
+  }
+}
+
+// Under the graph, in its own units: a colored ground for each side of a partition.
+function paintSides(context, { scene, stage, looks }) {
+  const sides = scene.sides(), grounds = new Map();
+  for (const [name, side] of sides) {
+    const body = stage.network.body.nodes[name];
+    if (!body) continue;
+    if (!grounds.has(side)) grounds.set(side, new Path2D());
+    const radius = 2.9 * body.options.size;
+    grounds.get(side).moveTo(body.x + radius, body.y);
+    grounds.get(side).arc(body.x, body.y, radius, 0, 7);
+  }
+  for (const [side, ground] of grounds) {
+    context.fillStyle = `${looks.sideColor(side)}66`;
+    context.fill(ground);
+  }
+}
+
+function line(context, [x1, y1, x2, y2]) {
+  context.beginPath();
+  context.moveTo(x1, y1);
+  context.lineTo(x2, y2);
+  context.stroke();
+}
+
+function shortened([x1, y1, x2, y2], first, last) {
+  const long = Math.hypot(x2 - x1, y2 - y1) || 1, [across, down] = [(x2 - x1) / long, (y2 - y1) / long];
+  return [x1 + across * first, y1 + down * first, x2 - across * last, y2 - down * last];
+}

@@ -1,0 +1,79 @@
+"""Threads that run a view's commands, so that no server or kernel loop has to wait."""
+
+from __future__ import annotations
+
+import queue
+import threading
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from p2pkit.view.messages import encoded, sentence
+
+QUESTIONS = frozenset({"details", "traffic", "message"})
+"""Commands with a thread of their own; all others run in the order of their clicks."""
+
+MAX_WAITING = 64
+"""Maximum commands that wait for a thread; further ones are refused."""
+
+END_S = 5.0
+"""Maximum seconds to wait for a thread to end."""
+
+FULL = "too many commands are waiting: try again in a moment"
+
+Reply = Callable[[str], object]
+
+
+class Workers:
+    """Runs commands with ``do(name, arguments)``, and replies to each."""
+
+    def __init__(self, do: Callable[[str, Any], dict[str, Any]]) -> None:
+        self._do, self._is_closed = do, False
+        self._queues: list[queue.Queue[Any]] = [
+            queue.Queue(MAX_WAITING) for _ in range(2)
+        ]
+        self._threads = [
+            threading.Thread(target=self._work, args=[one], name="view", daemon=True)
+            for one in self._queues
+        ]
+
+    def start(self) -> None:
+        """Start the threads."""
+        for thread in self._threads:
+            thread.start()
+
+    def close(self) -> None:
+        """Finish the commands that have begun, and run no others."""
+        self._is_closed = True
+        for jobs, thread in zip(self._queues, self._threads, strict=True):
+            _offer(jobs, None)
+            if thread.is_alive() and thread is not threading.current_thread():
+                thread.join(END_S)
+
+    def ask(self, message: Mapping[str, Any], reply: Reply) -> None:
+        """Queue a command; `reply` is called with the answer, from another thread."""
+        jobs = self._queues[str(message.get("name")) in QUESTIONS]
+        if not _offer(jobs, (message, reply)):
+            reply(_reply(message, {"ok": False, "error": FULL}))
+
+    def _work(self, jobs: queue.Queue[Any]) -> None:
+        while not self._is_closed and (job := jobs.get()) is not None:
+            message, reply = job
+            try:
+                done = self._do(str(message.get("name")), message.get("args"))
+                answer = {"ok": True, **done}
+            except Exception as error:  # noqa: BLE001  # shown in the view that asked
+                answer = {"ok": False, "error": sentence(error)}
+            reply(_reply(message, answer))
+
+
+def _offer(jobs: queue.Queue[Any], job: Any) -> bool:
+    try:
+        jobs.put_nowait(job)
+    except queue.Full:
+        return False
+    return True
+
+
+def _reply(message: Mapping[str, Any], answer: dict[str, Any]) -> str:
+    to, call = message.get("from"), message.get("call")
+    return encoded({"type": "reply", "to": to, "call": call, **answer})
