@@ -40,6 +40,7 @@ DESCRIPTIONS = {
         actions=(sample,),
         scene=Scene(
             lambda stage: sample(stage.pick()),
+            min_nodes=5,
             options={"view": 4, "shuffle": 2, "period_s": 3.0},
         ),
         tables=_tables,

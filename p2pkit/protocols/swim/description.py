@@ -56,7 +56,8 @@ def _answer_queries(stage: Stage) -> Script:
 
 def _probe_or_crash(stage: Stage) -> Script:
     """Ping a member; now and then crash the last node until all have noticed."""
-    victim, others = stage[-1], stage.alive[:-1]
+    victim = stage[-1]
+    others = [one for one in stage.alive if one.index != victim.index]
     if stage.number % CRASH_EVERY != 1 or not victim.is_alive or "down" in stage.memory:
         node = stage.pick(others)
         return (yield from ping(node, stage.pick(x for x in others if x is not node)))
