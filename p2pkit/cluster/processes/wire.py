@@ -12,9 +12,7 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.cluster.processes.pickling import pack as pack
-from p2pkit.cluster.processes.pickling import pack_back
-from p2pkit.cluster.processes.pickling import unpack as unpack
+from p2pkit.cluster.processes.pickling import pack_back, unpack
 from p2pkit.core import ClusterError, Event, Record
 
 
@@ -92,7 +90,3 @@ def unpack_value(kind: str, inner: bytes) -> tuple[str, Any]:
             "and start a new cluster after reloading a module"
         )
         return "failed", ClusterError(sentence)
-
-
-def carry(made: object) -> None:
-    """Do nothing: `pack` finds what must go by value."""
