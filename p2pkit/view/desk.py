@@ -35,7 +35,8 @@ class Desk:
     """
 
     def __init__(self, cluster: Any, speed: float = 1.0) -> None:
-        self.cluster, self.run = cluster, getattr(cluster, "run", None)
+        self.cluster = cluster
+        self.run: Any = getattr(cluster, "run", None)
         is_virtual = self.run is not None and self.run.is_virtual
         self.clock = Clock(cluster, speed) if is_virtual else None
         self.director: Director | None = director(cluster) if self.run else None
@@ -192,7 +193,7 @@ MIN_STAY_S = 0.1
 
 
 class _Setting(NamedTuple):
-    count: int  # calls in the journal when it held
+    calls: int  # calls in the journal when it held
     per_minute: float = 0.0
     churn: Any = None
     nodes: tuple[int, ...] = ()
@@ -225,7 +226,7 @@ class Churning:
 
     def forget(self, count: int) -> None:
         """Return to the setting that held after so many calls in the journal."""
-        self._settings = [one for one in self._settings if one.count <= count]
+        self._settings = [one for one in self._settings if one.calls <= count]
 
     def _begin(self, per_minute: float) -> None:
         nodes = enumerate(self._cluster)

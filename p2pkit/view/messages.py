@@ -33,6 +33,7 @@ COLORS: dict[str, Any] = {
     "key": picture.KEY_COLOR,
     "edges": picture.KIND_COLORS,
     "messages": picture.MESSAGE_COLORS,
+    "other": picture.OTHER_COLOR,
     "dark": picture.ON_DARK,
 }
 """The colors of a live view: those of every other picture."""

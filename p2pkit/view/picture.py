@@ -553,14 +553,14 @@ KIND_DASHES = ("", "7 3", "2 3", "8 3 2 3", "12 4")
 """Dashes of edges by kind, the rarest kind first: whole, for it says most."""
 
 MESSAGE_COLORS = (
-    "#e69f00", "#0072b2", "#009e73", "#882255", "#56b4e9", "#b84a00", "#222222",
+    "#e69f00", "#0072b2", "#11aa66", "#7d1d4f", "#56b4e9", "#b84a00", "#222222",
     "#4b2991",
 )  # fmt: skip
 """Colors of message types; any two differ with deuteranopia and protanopia too."""
 
 ON_DARK = {
-    "#0072b2": "#3d86e0", "#882255": "#f2a6c8", "#222222": "#ffffff",
-    "#4b2991": "#7a55d0", "#b84a00": "#c2500a", "#56b4e9": "#8fd3ff",
+    "#0072b2": "#3d86e0", "#7d1d4f": "#f2a6c8", "#222222": "#ffffff",
+    "#4b2991": "#8a3ffc", "#b84a00": "#c2500a", "#56b4e9": "#8fd3ff",
     "#e69f00": "#ffc933", "#440154": "#c58af9", "#433e85": "#8f8fe8",
     "#31688e": "#5aa9e6", "#2d708e": "#4aa3c7", "#cc3311": "#ff7a66",
     "#4477aa": "#6c9bd2", "#e4e4e4": "#2a303b", "#0077bb": "#4aa3e8",

@@ -13,7 +13,7 @@ import warnings
 import weakref
 from collections import deque
 from collections.abc import Callable, Iterator
-from functools import cache, wraps
+from functools import lru_cache, wraps
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast
 
 from p2pkit.core import ClusterError
@@ -141,14 +141,16 @@ class Journal:
                 )
                 if error is None or has_changed:
                     size = [ENTRY_BYTES]
-                    kept = _kept(args, size), _kept(kwargs, size)
-                    states = before, after, error, size[0]
-                    entry = Entry(self.count, owner, function, *kept, *states)
+                    entry = Entry(
+                        self.count, owner, function, _kept(args, size),
+                        _kept(kwargs, size), before, after, error, size[0],
+                    )  # fmt: skip
                     self._append(entry, run, result)
         return result
 
     def _append(self, entry: Entry, run: Any, result: Any) -> None:
-        if _is_handle(type(result)):
+        kind: Any = type(result)
+        if _is_handle(kind):
             self.adopt(result, run, entry.number)
         self.entries.append(entry)
         self.count += 1
@@ -179,7 +181,7 @@ def recorded(function: F) -> F:
     return cast("F", wrapper)
 
 
-@cache
+@lru_cache(maxsize=256)
 def _is_handle(kind: type) -> bool:
     members = (one for base in kind.__mro__ for one in vars(base).values())
     return any(getattr(one, "is_recorded", None) is True for one in members)

@@ -138,7 +138,7 @@ class Looks {
     this.seen.add(label);
     if (!this.byColor.has(color)) {
       const shape = MESSAGE_SHAPES[this.palette.messages.indexOf(color) % MESSAGE_SHAPES.length] ?? "dot";
-      this.byColor.set(color, { color: color ? this.themed(color) : this.colors.failed, shape, isOther: !color });
+      this.byColor.set(color, { color: color ? this.themed(color) : this.colors.other, shape, isOther: !color });
     }
     return this.byColor.get(color);
   }
@@ -185,7 +185,7 @@ class Looks {
       const { shape, color } = this.message(label);
       rows.push([`${shape} small`, color, label]);
     }
-    if ([...this.seen].some((label) => !this.messages[label])) rows.push(["dot small", this.colors.failed, "other messages"]);
+    if ([...this.seen].some((label) => !this.messages[label])) rows.push(["dot small", this.colors.other, "other messages"]);
     return rows;
   }
 

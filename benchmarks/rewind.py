@@ -1,0 +1,55 @@
+"""How long a rewind takes in a live view of each protocol's scene with 32 nodes.
+
+A rewind repeats the run from its seed, so the time grows with the moment chosen. It is
+processor time, from the command to the message that redraws the page.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+
+from benchmarks.report import figure, table
+from p2pkit.cluster.scenes import start_scene
+from p2pkit.protocols import PROTOCOLS
+from p2pkit.view.messages import Settings
+from p2pkit.view.session import Session
+
+NODES, MAX_S = 32, 1.0
+
+MOMENTS_S = (60, 10)
+"""Where it goes back to, in seconds after the scene began."""
+
+
+def measure(name: str) -> list[float]:
+    """Return the processor time of a rewind to each moment."""
+    with start_scene(name, NODES, carrier="virtual") as cluster:
+        session, began_s = Session(cluster, None, Settings()), cluster.now()
+        session.start()
+        for _ in range(MOMENTS_S[0] + 1):
+            cluster.advance(1)
+        session.catch_up()
+        took_s = []
+        for moment_s in MOMENTS_S:
+            before_s = time.process_time()
+            session.do("rewind", {"at_s": began_s + moment_s})
+            took_s.append(time.process_time() - before_s)
+        session.close()
+    return took_s
+
+
+def main() -> None:
+    """Measure the protocols named, or all."""
+    rows = []
+    for name in sys.argv[1:] or PROTOCOLS:
+        took_s = measure(name)
+        rows.append([name, *(f"{one:.2f}" for one in took_s)])
+        for moment_s, one in zip(MOMENTS_S, took_s, strict=True):
+            what = f"{name}: rewind to {moment_s} s"
+            figure(what, f"under {MAX_S:g} s", f"{one:.2f} s", ok=one < MAX_S)
+    columns = ["scene", *(f"to {one} s" for one in MOMENTS_S)]
+    table(f"seconds for a rewind with {NODES} nodes", columns, rows)
+
+
+if __name__ == "__main__":
+    main()
