@@ -50,6 +50,7 @@ NAMES = (
     "grading",
     "dht_compare",
     "live",
+    "rewind",
     "sliders",
 )
 

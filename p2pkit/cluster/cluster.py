@@ -535,8 +535,9 @@ class Cluster:
                 self._options, folder=None, progress="none"
             )
             replay(self, twin.start(), at_s, keep)
-            for one in (self, twin):
-                one._finish.detach()
+            finalizers: list[Any] = [self._finish, twin._finish]
+            for one in finalizers:
+                one.detach()
             twin._options = self._options
             twin._finish = weakref.finalize(
                 self, finish, twin._run, None, self._options.folder, os.getpid()

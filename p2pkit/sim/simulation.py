@@ -332,6 +332,12 @@ class Scheduler:
         timer = first and first[2]
         return timer._call if isinstance(timer, NodeTimer) and timer._node else None
 
+    @property
+    def next_s(self) -> float:
+        """When the next timer or delivery is due; infinite if there is none."""
+        first = [*self._heap[:1], *itertools.islice(self._flight, 1)]
+        return min((one[0] for one in first), default=float("inf"))
+
     def deliveries(self) -> list[Entry]:
         """Return the messages that have not arrived yet, in order of arrival."""
         waiting = itertools.chain(self._flight, self._heap)

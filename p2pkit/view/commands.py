@@ -6,14 +6,16 @@ not in the table does not exist.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar
 
 import msgspec
 
 from p2pkit import faults
 from p2pkit.cluster.live.as_python import as_python
-from p2pkit.cluster.live.flying import in_flight
-from p2pkit.core import LocalProtocolError
+from p2pkit.cluster.live.flying import in_flight, wait_for_send
+from p2pkit.cluster.live.journal import spans
+from p2pkit.core import LocalProtocolError, RequestTimeout
 from p2pkit.view import panels
 from p2pkit.view.desk import Desk
 
@@ -23,6 +25,9 @@ if TYPE_CHECKING:
 Name = Annotated[str, msgspec.Meta(max_length=100)]
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=10)]
 Count = Annotated[int, msgspec.Meta(ge=0)]
+
+QUIET_S = 10.0
+"""Maximum virtual time that a step waits for a node to send something."""
 
 Answer = dict[str, Any]
 """What a view receives: a sentence under ``said``, or data under ``value``."""
@@ -118,8 +123,7 @@ class Act(Change, frozen=True):
 
     def apply(self, desk: Desk) -> str:
         assert desk.director is not None  # `fits` says so
-        begun = desk.director.begin(self.action, _known(desk, self.node), self.values)
-        begun.add_done_callback(lambda done: desk.outcomes.append(done.result()))
+        desk.director.begin(self.action, _known(desk, self.node), self.values)
         words = [self.action.replace("_", " "), *map(repr, self.values.values())]
         return f"{self.node}: {' '.join(words)}"
 
@@ -263,7 +267,7 @@ class Run(Command, frozen=True):
 
 
 class Step(Command, frozen=True):
-    """Stop the clock, and let time pass until the next message has arrived."""
+    """Stop the clock, and deliver the next message; if there is none, wait for one."""
 
     needs: ClassVar[str] = "clock"
 
@@ -273,14 +277,33 @@ class Step(Command, frozen=True):
         desk.clock.halt()
         with desk.clock.held():
             flying = panels.flights(desk)
+            text = self._deliver(desk, flying) if flying else self._wait(desk)
+            return {"said": f"{desk.cluster.now():.3f} s: {text}"}
+
+    def _deliver(self, desk: Desk, flying: list[dict[str, Any]]) -> str:
+        first = flying[0]
+        states = {one.name: one.state for one in desk.cluster}
+        if states.get(first["target"]) != "alive":  # `step` would wait for another
+            for span_s in list(spans(desk.cluster.now(), first["arrives_s"])) or [0]:
+                desk.cluster.advance(span_s)
+            return "{label} from {source} reached {target}, which is down.".format_map(
+                first
+            )
+        with suppress(RequestTimeout):  # it was lost on arrival, as the time shows
             desk.cluster.step()
-            left = {one.entry[1] for one in in_flight(desk.run)}
-            when = f"{desk.cluster.now():.3f} s"
-        arrived = [one for one in flying if one["id"] not in left]
-        if len(arrived) != 1:  # it was sent meanwhile, or others found no receiver
-            return {"said": f"{when}: one message was delivered."}
-        what = "{target} received {label} from {source}.".format_map(arrived[0])
-        return {"said": f"{when}: {what}"}
+        left = {one.entry[1] for one in in_flight(desk.run)}
+        if sum(one["id"] not in left for one in flying) > 1 or (
+            desk.cluster.now() != first["arrives_s"]
+        ):
+            return "{target} did not accept {label} from {source}.".format_map(first)
+        return "{target} received {label} from {source}.".format_map(first)
+
+    def _wait(self, desk: Desk) -> str:
+        wait_for_send(desk.run, QUIET_S)
+        desk.cluster.advance(0)  # for the journal and the picture
+        if flying := panels.flights(desk):
+            return "{source} sent {label} to {target}.".format_map(flying[0])
+        return f"no node sent a message for {QUIET_S:g} s. Run an action."
 
 
 class Rewind(Command, frozen=True):
@@ -296,7 +319,6 @@ class Rewind(Command, frozen=True):
         desk.clock.halt()
         at_s = max(self.at_s, desk.first_s)
         desk.cluster.rewind(at_s, keep=max(self.keep, desk.first))
-        session.follow_rewind()
         return {"said": f"Rewound to {desk.cluster.now():.3f} s. Try something else."}
 
 

@@ -6,10 +6,11 @@ import threading
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
+from itertools import takewhile
 from typing import Any, NamedTuple
 
 from p2pkit import faults
-from p2pkit.cluster.director import Director, director
+from p2pkit.cluster.director import Director, Outcome, director
 from p2pkit.cluster.live.journal import spans, state_of
 from p2pkit.core import ClusterError, LocalProtocolError, format_address
 from p2pkit.view.messages import sentence
@@ -41,7 +42,8 @@ class Desk:
         self.clock = Clock(cluster, speed) if is_virtual else None
         self.director: Director | None = director(cluster) if self.run else None
         self.history: deque[Line] = deque(maxlen=MAX_HISTORY)
-        self.outcomes: deque[Any] = deque()  # of actions, until the session shows them
+        self._last_outcome: Outcome | None = None
+        self.take_outcomes()
         self.churning = Churning(cluster)
         # Where the view began: a rewind goes no further back.
         self.first = cluster.journal.count if self.run else 0
@@ -67,6 +69,16 @@ class Desk:
             self.history.append(Line(at_s, text, keep=keep))
         return text
 
+    def take_outcomes(self) -> list[Outcome]:
+        """Return the outcomes of the actions that have ended since the last call."""
+        latest_first = list(self.director.outcomes)[::-1] if self.director else []
+        last = self._last_outcome
+        new = list(takewhile(lambda one: one is not last, latest_first))
+        # A rewind in another thread replaces them all by earlier ones.
+        new = [one for one in new if last is None or one.ended_s >= last.ended_s]
+        self._last_outcome = new[0] if new else last
+        return [one for one in reversed(new) if one.name != "workload"]
+
     def on_rewind(self, at_s: float) -> None:
         """Forget what the cluster has undone."""
         self.run, count = self.cluster.run, self.cluster.journal.count
@@ -77,7 +89,8 @@ class Desk:
             if one.at_s < at_s or (one.keep is not None and one.keep < count)
         ]
         self.history = deque(kept, MAX_HISTORY)
-        self.outcomes.clear()
+        self._last_outcome = None
+        self.take_outcomes()  # the replay has made them again
         self.churning.forget(count)
 
     def state(self) -> dict[str, Any]:

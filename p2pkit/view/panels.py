@@ -10,9 +10,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from p2pkit.cluster.live.flying import in_flight, payloads
-from p2pkit.core import Contact, Counters, RemoteProtocolError, format_address, short
+from p2pkit.core import Contact, Counters, format_address, short
 from p2pkit.observe.frames import Fields, Mark, fields_of
 from p2pkit.view.desk import Desk
+from p2pkit.view.messages import sentence
 
 Section = dict[str, Any]
 
@@ -103,8 +104,8 @@ def content(
         return found
     try:
         message = desk.run.on_wire.codec.decode(data)
-    except RemoteProtocolError as error:
-        return found | {"note": f"These bytes do not decode: {error.reason}."}
+    except Exception as error:  # noqa: BLE001  # a user's codec may raise anything
+        return found | {"note": f"These bytes do not decode: {sentence(error)}"}
     names = desk.run.newsroom.names
     rows = [
         (name, _named(getattr(message, name), names) or text)

@@ -312,6 +312,7 @@ class Session:
     def refresh(self) -> None:
         """Send what has changed about the controls, the history and the flights."""
         with self._changing:
+            self.follow_rewind()
             desk = self.desk
             self._show_outcomes()
             state = desk.state() | self._flights()
@@ -339,8 +340,7 @@ class Session:
     def _show_outcomes(self) -> None:
         """Add ended actions to the history, and play their paths once complete."""
         desk = self.desk
-        while desk.outcomes:
-            outcome = desk.outcomes.popleft()
+        for outcome in desk.take_outcomes():
             desk.history.append(Line(outcome.ended_s, outcome.text, outcome.ok))
             self._spreading = outcome.path and (outcome.path, -1, -SPREAD_S)
         if self._spreading is None:

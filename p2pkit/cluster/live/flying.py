@@ -45,6 +45,17 @@ def in_flight(run: Run) -> list[Flying]:
     return found
 
 
+def wait_for_send(run: Run, limit_s: float) -> None:
+    """Let time pass until a message is in flight, or for `limit_s` seconds."""
+    simulation = _simulation(run)
+    scheduler = simulation.scheduler
+    with run.carrier.turns:
+        until_s = scheduler.now_s + limit_s
+        while scheduler.now_s < until_s and not scheduler.deliveries():
+            span_s = min(scheduler.next_s, until_s) - scheduler.now_s
+            simulation.advance(max(span_s, 0.0))
+
+
 def payloads(flights: list[Flying]) -> list[bytes]:
     """Return each message without the framing of its stream; hold the carrier's turn.
 

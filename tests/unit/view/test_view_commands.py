@@ -68,6 +68,33 @@ def test_an_action_waits_for_time_then_reports_and_plays_its_path(do, cluster):
     assert do.session.hello()["play"]["hops"][0]["caption"].startswith("n02 asks")
 
 
+def test_an_action_that_a_rewind_finds_under_way_reports_again(do, cluster):
+    began_s = cluster.now()
+    do("act", action="put", node="n02")
+    do.wait(10)
+
+    do("rewind", at_s=began_s + 0.005)
+
+    assert [one["text"] for one in do.about["history"]] == ["n02: put"]
+    do.wait(10)
+    assert len(do.about["history"]) == 2
+
+
+def test_a_step_says_what_happened_also_when_nothing_arrives():
+    with Cluster(PROTOCOLS["rumor"], 2, carrier="virtual", seed=7) as cluster:
+        do = Hands(cluster)
+        assert do("step")["said"].startswith("10.000 s: no node sent a message")
+        cluster[0].publish(b"news")
+        assert do("step")["said"].endswith("n00 sent Tell to n01.")
+        assert do("step")["said"].endswith("n01 received Tell from n00.")
+        do("kill", node="n00")
+        said = [do("step")["said"] for _ in range(3)]
+
+        assert any("reached n00, which is down" in one for one in said)
+        assert cluster.now() < 11
+        assert state(run_cell(do("python")["value"])) == state(cluster)
+
+
 def test_a_broadcast_is_played_when_it_has_stopped_spreading():
     with Cluster(PROTOCOLS["hyparview"], 8, carrier="virtual", seed=7) as cluster:
         do = Hands(cluster.wait_ready())
