@@ -150,7 +150,8 @@ def _name(number: int, student: str, attempt: int) -> str:
     whose = f"Student{number:03} Of This Class_{7000 + number}"
     return (
         f"Moodle/{whose}_assignsubmission_file_/{file}.ipynb",
-        f"Canvas/{student}{late}_{98000 + number}_{4567000 + attempt}_{file}.ipynb",
+        f"Canvas/classstudent{number:03}ofthis{late}"
+        f"_{98000 + number}_{4567000 + attempt}_{file}.ipynb",
         f"Blackboard/Lab 1_{student}_attempt_{day}_{SLUG}.ipynb",
     )[number % 3]
 

@@ -15,7 +15,7 @@ import msgspec
 
 from p2pkit.classroom.experiments import data_frame
 from p2pkit.classroom.grading import notebooks, submissions
-from p2pkit.classroom.grading.grader import CheckResult, Result
+from p2pkit.classroom.grading.results import CheckResult, Result
 from p2pkit.classroom.lab_files import Course, export, module_text
 from p2pkit.classroom.lab_files.verify import read_wrong
 from p2pkit.classroom.labs import find

@@ -16,8 +16,9 @@ from typing import Annotated
 import typer
 
 from p2pkit import __version__
-from p2pkit.cli.guard import INTERRUPTED, SecretFile, guarded, say, secret_of
-from p2pkit.cli.labs import Column, labs
+from p2pkit.cli.grade import grade
+from p2pkit.cli.guard import INTERRUPTED, guarded, say
+from p2pkit.cli.labs import labs
 
 app = typer.Typer(
     name="p2pkit",
@@ -447,57 +448,7 @@ def bench(
     run_bench(experiment, given, others or [], as_json=as_json)
 
 
-@app.command()
-@guarded
-def grade(
-    submissions: Annotated[
-        list[Path], typer.Argument(help="Notebooks, and folders of them.")
-    ],
-    course: Annotated[
-        Path, typer.Option(metavar="FOLDER", help="Where source/ is.")
-    ] = Path("labs"),
-    out: Annotated[
-        Path, typer.Option(metavar="FOLDER", help="Where grades and feedback go.")
-    ] = Path("grades"),
-    jobs: Annotated[int, typer.Option(min=1, max=64, help="At a time.")] = 1,
-    secret_file: SecretFile = None,
-    personal: Annotated[
-        bool,
-        typer.Option("--personal", help="Each student got a notebook of their own."),
-    ] = False,
-    fresh: Annotated[
-        bool, typer.Option("--fresh/--resume", help="Grade again what is graded.")
-    ] = False,
-    visible: Annotated[
-        bool, typer.Option("--nbval/--no-nbval", help="Run notebooks with nbval too.")
-    ] = True,
-    trust: Annotated[
-        bool, typer.Option("--trust", help="Run student code without walls.")
-    ] = False,
-    roster: Annotated[
-        Path | None,
-        typer.Option(metavar="FILE", help="The class: it decides whose a file is."),
-    ] = None,
-    column: Column = "",
-    names: Annotated[
-        Path | None,
-        typer.Option(metavar="FILE", help="A table: a name or a file, and its id."),
-    ] = None,
-) -> None:
-    """Grade what students handed in, and explain each point.
-
-    Downloads of Moodle, Canvas and Blackboard are taken as they come. Whose a file is,
-    the roster says, and else its folder. A batch that was interrupted goes on where it
-    was.
-    """
-    from p2pkit.classroom.grading.grader import Policy
-    from p2pkit.cli.labs import Handed, run_grade
-
-    policy = Policy(secret_of(secret_file), personal, trust)
-    run_grade(
-        Handed(submissions, roster, names, column), course, out, policy,
-        jobs=jobs, fresh=fresh, visible=visible,
-    )  # fmt: skip
+app.command()(grade)
 
 
 def _given(context: typer.Context, options: Iterable[str]) -> list[str]:

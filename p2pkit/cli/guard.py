@@ -85,7 +85,7 @@ SecretFile = Annotated[
     typer.Option(
         "--secret-file",
         metavar="FILE",
-        help="The course's secret; else P2PKIT_COURSE_SECRET.",
+        help="File with the course secret. Default: $P2PKIT_COURSE_SECRET.",
     ),
 ]
 
@@ -98,7 +98,7 @@ def secret_of(path: Path | None) -> str:
     Raises `LabError` if the file that is named holds none, or its letters cannot be
     known.
     """
-    from p2pkit.classroom.lab_files.rosters import text_of
+    from p2pkit.classroom.lab_files.tables import text_of
     from p2pkit.classroom.labs.lab import course_secret
     from p2pkit.core import LabError
 
@@ -106,6 +106,6 @@ def secret_of(path: Path | None) -> str:
         return course_secret()
     secret = text_of(path).strip()
     if not secret:
-        reason = f"{path} is empty: write words there that students do not know"
+        reason = f"{path} is empty: write a phrase there that students do not know"
         raise LabError(reason)
     return secret

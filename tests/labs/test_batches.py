@@ -14,12 +14,13 @@ from pathlib import Path
 import pytest
 
 from p2pkit.classroom.grading.batch import Batch, Outcome, Task, results_of
-from p2pkit.classroom.grading.grader import CaseResult, CheckResult, Policy, Result
+from p2pkit.classroom.grading.grader import Policy
 from p2pkit.classroom.grading.notebooks import Submission, Unreadable, content
-from p2pkit.classroom.grading.reports import grades_csv, grades_json, junit_xml
+from p2pkit.classroom.grading.results import CaseResult, CheckResult, Result
+from p2pkit.classroom.grading.spreadsheets import grades_json, junit_xml
 from p2pkit.harness import Finding, Verdict
 from tests.cluster.processes import until
-from tests.labs.cheats.making import COURSE, SLUG, bytes_of, stub
+from tests.labs.cheats.making import COURSE, SLUG, bytes_of, stub, table_of
 from tests.walls import needs_walls
 
 pytestmark = [needs_walls, pytest.mark.timeout(120)]  # processes that load much
@@ -52,7 +53,7 @@ def test_a_broken_file_costs_the_others_nothing(tmp_path: Path) -> None:
     assert [one.student for one in results] == ["ada", "bob", "eve"]
     assert results[0].refused == ""
     assert len(results[0].checks) == 18
-    assert "no valid notebook" in results[1].refused
+    assert "not a valid notebook" in results[1].refused
     assert "it is a symbolic link" in results[2].refused
 
 
@@ -86,7 +87,7 @@ def test_a_batch_that_is_killed_goes_on_to_the_same_result(tmp_path: Path) -> No
     said = resumed.communicate()[0].decode()
 
     assert resumed.returncode == 0
-    assert "0 of them before" not in said
+    assert "(0 unchanged" not in said
     for name in ("grades.csv", "grades.json", "junit.xml"):
         assert (cut / "out" / name).read_bytes() == (whole / "out" / name).read_bytes()
 
@@ -148,7 +149,7 @@ def test_tables_hold_what_would_break_them() -> None:
     evil = "=HYPERLINK(1)\n\x00<&]]>"
     results = [Result("ada", SLUG, "", refused=evil)]
 
-    rows = list(csv.reader(io.StringIO(grades_csv(results))))
+    rows = list(csv.reader(io.StringIO(table_of(results[0]))))
 
     assert len(rows) == 2
     assert rows[1][-1].startswith("'=")

@@ -7,9 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from p2pkit.classroom.grading.grader import Grader, Policy, Result, written
+from p2pkit.classroom.grading.feedback import feedback_html
+from p2pkit.classroom.grading.grader import Grader, Policy
 from p2pkit.classroom.grading.notebooks import MAX_BYTES, Submission
-from p2pkit.classroom.grading.reports import feedback_html, grades_csv, junit_xml
+from p2pkit.classroom.grading.results import Result, written
+from p2pkit.classroom.grading.spreadsheets import junit_xml
 from p2pkit.classroom.labs.lab import find
 from p2pkit.classroom.sandbox.walls import MIB, Limits
 from tests.labs.cheats import (
@@ -20,7 +22,7 @@ from tests.labs.cheats import (
     in_protocols,
     on_the_grader,
 )
-from tests.labs.cheats.making import COURSE, Cheat
+from tests.labs.cheats.making import COURSE, Cheat, table_of
 from tests.sizes import large
 from tests.walls import needs_walls
 
@@ -84,5 +86,5 @@ def test_a_cheat_earns_what_its_honest_part_is_worth(cheat: Cheat) -> None:
     assert earned == cheat.earns
     assert re.search(cheat.named, written(result).decode())
     assert "<script>" not in feedback_html(find(cheat.slug), result)
-    assert grades_csv([result]).startswith("student,lab,points")
+    assert table_of(result).startswith("student,lab,points")
     assert junit_xml([result]).startswith(b"<?xml")

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from p2pkit.classroom.grading.grader import CaseResult, CheckResult, Result
-from p2pkit.classroom.grading.reports import MOST_PICTURES, feedback_html
+from p2pkit.classroom.grading.feedback import MAX_PICTURES, feedback_html
+from p2pkit.classroom.grading.results import CaseResult, CheckResult, Result
 from p2pkit.classroom.labs.lab import find
 from p2pkit.harness import Chart, Curve, Finding, Verdict, apart
 from p2pkit.harness.subject import StudentError
@@ -46,4 +46,4 @@ def test_of_forged_pictures_few_and_modest_ones_are_drawn() -> None:
         find("lab1_gossip"), Result("ada", "lab1_gossip", "", 6.0, 6.0, (check,))
     )
 
-    assert page.count("<img") == MOST_PICTURES - 1
+    assert page.count("<img") == MAX_PICTURES - 1

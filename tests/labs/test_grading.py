@@ -8,8 +8,9 @@ from typing import Any
 import nbformat
 import pytest
 
-from p2pkit.classroom.grading.grader import Examiner, Grader, Policy, Result
+from p2pkit.classroom.grading.grader import Examiner, Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
+from p2pkit.classroom.grading.results import Result
 from p2pkit.classroom.lab_files import Course, released
 from p2pkit.classroom.labs.lab import ROOM
 from p2pkit.classroom.sandbox.sandbox import Sandbox

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from p2pkit.classroom.grading.grader import Result
-from p2pkit.classroom.grading.reports import grades_json
+from p2pkit.classroom.grading.results import Result
+from p2pkit.classroom.grading.spreadsheets import grades_json
 from p2pkit.classroom.lab_files import read
 
 LABS = Path(__file__).parents[2] / "labs"

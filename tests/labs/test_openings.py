@@ -30,7 +30,7 @@ def test_a_personal_notebook_is_refused_where_all_are_graded_alike() -> None:
 
     result = grader(personal=False).grade(anna, handed_in("anna"))
 
-    assert "it was released for anna in particular: grade it with" in result.refused
+    assert "personal notebook of anna: grade it with" in result.refused
     assert "--personal" in result.refused
 
 

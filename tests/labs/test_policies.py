@@ -23,7 +23,7 @@ from tests.walls import needs_walls
 
 SLUG = "lab0_wire"
 SECRET = "of the tests"
-ON_TRUST = "graded on trust: "
+ON_TRUST = "graded with --trust: "
 
 pytestmark = pytest.mark.timeout(120)  # whole labs are graded, in many processes
 
@@ -116,7 +116,7 @@ def test_a_neighbors_notebook_is_told_apart_and_its_numbers_do_not_fit(
 ) -> None:
     bob = personal.results["bob"]
 
-    assert bob["notes"][0].startswith(f"{OTHERWISE}: it says ada;")
+    assert bob["notes"][0].startswith(f"{OTHERWISE} (it names ada)")
     assert personal.lost("bob") == ["3.1", "3.2"]
     assert bob["earned"] == 90
     assert OTHERWISE.replace("'", "&#x27;") in personal.page("bob")
@@ -144,7 +144,7 @@ def test_what_is_graded_on_trust_says_so_in_report_result_and_page(
     ada = trusted.results["ada"]
 
     assert (ada["earned"], ada["points"]) == (100, 100)
-    assert ada["notes"] == [f"{ON_TRUST}its code ran without walls"]
-    assert trusted.report == f"{ON_TRUST}student code ran without walls\n"
+    assert ada["notes"] == [f"{ON_TRUST}its code ran without the sandbox"]
+    assert trusted.report == f"{ON_TRUST}student code ran without the sandbox\n"
     assert f"p2pkit: {trusted.report}" in trusted.run.stderr
     assert ON_TRUST in trusted.page("ada")

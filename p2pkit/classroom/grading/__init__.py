@@ -1,5 +1,9 @@
-"""Grading: from submissions to grades, with all that explains them.
+"""Grading: from a platform's download to grades and feedback.
 
-Read in this order: ``reading`` (what came in), ``restoring`` (what of it counts),
-``trying`` and ``examining`` (its code, in the sandbox), ``grader``, ``result``.
+- Whose work: ``downloads``, ``platforms``, ``register``, ``submissions``.
+- Which code: ``notebooks``, ``syntax``, ``restoring``, ``slicing``; ``parity`` is their
+  counterpart in the student's kernel.
+- Automatic points: ``grader``, ``results``, ``batch``; ``visible`` and ``confine``.
+- Final points: ``settings``, ``overrides``, ``gradebook``.
+- Output: ``folder``, ``feedback``, ``spreadsheets``, ``exports``, ``comparison``.
 """

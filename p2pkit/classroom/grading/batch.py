@@ -21,18 +21,12 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import msgspec
+from msgspec import structs
 
 from p2pkit.classroom.grading import notebooks
-from p2pkit.classroom.grading.grader import (
-    Grader,
-    Policy,
-    Record,
-    Result,
-    Store,
-    key_of,
-    refused,
-)
+from p2pkit.classroom.grading.grader import Grader, Policy, key_of, refused
 from p2pkit.classroom.grading.notebooks import Submission, Unreadable
+from p2pkit.classroom.grading.results import Record, Result, Store
 from p2pkit.classroom.grading.visible import run_visible
 from p2pkit.classroom.lab_files.release import Course
 from p2pkit.core import LabError
@@ -55,6 +49,11 @@ class Task(msgspec.Struct, frozen=True):
     store: Path  # folder of the records
     policy: Policy  # how to grade
     visible: bool = True  # whether to run its notebook with nbval as well
+
+    def key(self, data: bytes) -> str:
+        """Return the digest of all that the grade of a file depends on."""
+        slug, team = self.submission.slug, self.submission.team
+        return key_of(data, slug, Course(self.course), self.policy, team)
 
 
 class Outcome(msgspec.Struct, frozen=True):
@@ -85,10 +84,10 @@ def grade(task: Task, processor: int | None = None) -> Record:
     result = grader.grade(submission, data)
     visible = None
     if task.visible and not result.refused:
-        notebook = grader.restore(submission.student, data).notebook
+        notebook = grader.restore(grader.holder(submission, data), data).notebook
         package = course.package(submission.slug)
         visible = run_visible(notebook, package=package, trust=task.policy.trust)
-    key = key_of(data, submission.slug, course, task.policy)
+    key = task.key(data)
     record = Record(key, result, visible)
     Store(task.store).put(submission, record)
     return record
@@ -114,7 +113,7 @@ def _processors() -> list[int]:
 
 @contextmanager
 def _ear_for_interrupts() -> Iterator[socket.socket]:
-    """Give a socket that can be read once somebody has pressed Ctrl-C.
+    """Yield a socket that becomes readable after Ctrl-C.
 
     An exception that a signal handler raises is lost if it strikes in a finalizer, and
     those of ended processes run here all the time: so the handler only tells.
@@ -122,7 +121,7 @@ def _ear_for_interrupts() -> Iterator[socket.socket]:
     ear, mouth = socket.socketpair()
     with ear, mouth:
         if threading.current_thread() is not threading.main_thread():
-            yield ear  # where Python lets nobody hear signals
+            yield ear  # only the main thread receives signals
             return
         usual = signal.signal(signal.SIGINT, lambda *_: mouth.send(b"!"))
         try:
@@ -149,6 +148,7 @@ class Batch:
         self.todo, self.jobs, self.fresh = deque(tasks), jobs, fresh
         self.limit_s = limit_s
         self._running: dict[int, _Job] = {}
+        self._shared: dict[str, Record] = {}  # by key, for the other members of a team
         self._processors = _processors()
         # From a process without threads, which has imported all this once.
         self._context: Any = get_context("forkserver")
@@ -191,11 +191,17 @@ class Batch:
             data = notebooks.content(submission.path)
         except Unreadable as error:
             return Outcome(submission, Record("", refused(submission, b"", str(error))))
-        key = key_of(data, submission.slug, Course(task.course), task.policy)
+        key = task.key(data)
         record = None if self.fresh else Store(task.store).get(submission, key)
-        if record is None or not _is_whole(record, task):
+        if record is not None and _is_whole(record, task):
+            return Outcome(submission, record, was_kept=True)
+        record = self._shared.get(key) if submission.team else None
+        if record is None:
             return None
-        return Outcome(submission, record, was_kept=True)
+        result = structs.replace(record.result, student=submission.student)
+        record = structs.replace(record, result=result)
+        Store(task.store).put(submission, record)
+        return Outcome(submission, record)
 
     def _ended(self) -> Iterator[Outcome]:
         if not self._running:
@@ -227,15 +233,17 @@ class Batch:
         submission, code = task.submission, process.exitcode
         why = f"grading it took more than {self.limit_s:g} s"
         if took_s < self.limit_s:
-            why = f"grading it failed, with exit status {code}: this is no fault of it"
+            why = f"the grader failed with exit status {code}: grade it again"
             if code == 0:
-                why = "the lab, or its file, was changed meanwhile: grade it again"
+                why = "the lab or the file changed during grading: grade it again"
         try:
             data = notebooks.content(submission.path)
-            key = key_of(data, submission.slug, Course(task.course), task.policy)
+            key = task.key(data)
         except LabError as error:
             return Outcome(submission, Record("", refused(submission, b"", str(error))))
         record = Store(task.store).get(submission, key) if code == 0 else None
+        if record is not None and submission.team:
+            self._shared[key] = record
         return Outcome(
             submission, record or Record("", refused(submission, data, why)), took_s
         )

@@ -18,8 +18,8 @@ from msgspec import structs
 from p2pkit.classroom.grading import notebooks
 from p2pkit.classroom.grading.notebooks import Submission, Unreadable
 from p2pkit.classroom.grading.restoring import Code, Restored, restored
+from p2pkit.classroom.grading.results import CaseResult, CellNote, CheckResult, Result
 from p2pkit.classroom.grading.slicing import Program, imported
-from p2pkit.classroom.grading.visible import VisibleRun
 from p2pkit.classroom.lab_files.release import Course, HiddenCase, mark_of, released
 from p2pkit.classroom.lab_files.verify import sound_cases
 from p2pkit.classroom.labs.check import Case, Check, earned
@@ -96,10 +96,18 @@ class Grader:
         the number of each check, before it is made.
         """
         try:
-            left = self.restore(submission.student, data)
+            holder = self.holder(submission, data)
+            left = self.restore(holder, data)
         except LabError as error:
             return refused(submission, data, str(error), self.lab.points)
-        return self._graded(submission, data, left, progress)
+        return self._graded(submission, data, left, self.tickets(holder), progress)
+
+    def holder(self, submission: Submission, data: bytes) -> str:
+        """Return whose parameters apply: a team may use any member's notebook."""
+        if not submission.team:
+            return submission.student
+        opened, _ = opening_of(notebooks.notebook(data))
+        return opened if opened in submission.team else submission.team[0]
 
     def restore(self, student: str, data: bytes) -> Restored:
         """Return a submission as it is examined.
@@ -113,7 +121,7 @@ class Grader:
         left = restored(submitted, self.given_to(student), self.lab.slug)
         left.notes[:0] = noted(submitted, self.tickets(student).visible)
         if not notebooks.is_unicode(data):
-            left.notes.append("its file is not in UTF-8; some letters may be others")
+            left.notes.append("the file is not UTF-8, so some letters may be misread")
         return left
 
     def given_to(self, student: str) -> Any:
@@ -132,6 +140,7 @@ class Grader:
         submission: Submission,
         data: bytes,
         left: Restored,
+        tickets: Tickets,
         progress: Callable[[str], None],
     ) -> Result:
         policy, preload = self.policy, imported(one.source for one in left.code.cells)
@@ -142,7 +151,6 @@ class Grader:
         ) as sandbox:
             cells, told = try_out(sandbox, left.code.cells, policy.trial)
             sandbox.load(cells)
-            tickets = self.tickets(submission.student)
             examiner = Examiner(
                 self.lab, self.hidden, tickets, sandbox,
                 structs.replace(left.code, cells=cells), policy.together,
@@ -192,16 +200,14 @@ def _noticed(sandbox: Sandbox) -> list[str]:
         for sentence, count in sandbox.notices.items()
     ]
     if sandbox.trust:
-        notes.insert(0, "graded on trust: its code ran without walls")
+        notes.insert(0, "graded with --trust: its code ran without the sandbox")
     return notes
 
-
-__all__ = ["Grader", "Policy", "Unreadable", "refused"]
 
 TOTAL_S = 900.0
 """Seconds of waiting for one submission: an honest one takes a tenth of it."""
 
-LEAST_S = 20.0
+MIN_S = 20.0
 """Seconds that each examination may wait, whatever the others took."""
 
 
@@ -331,7 +337,7 @@ class Examiner:
 
         So code that sleeps takes time from others of its submission, and not all.
         """
-        half_s = max(LEAST_S, (TOTAL_S - self._waited_s) / 2)
+        half_s = max(MIN_S, (TOTAL_S - self._waited_s) / 2)
         wall_s = min(self.allowance.wall_s, half_s)
         return structs.replace(self.allowance, wall_s=wall_s)
 
@@ -365,7 +371,7 @@ class Examiner:
         except Exception as error:  # noqa: BLE001  # a check tripped over an answer
             said = f"{type(error).__name__}: {error}"[:200]
             self.sandbox.notice(f"check {check.id} itself failed: {said}")
-            reason = "the check could not make sense of what your code did"
+            reason = "the check could not interpret what your code did"
             return Verdict(seed=case.seed, stopped=reason)
         finally:
             subject.close()
@@ -387,7 +393,7 @@ def sound(data: Any, seed: int) -> Verdict:
     if verdict is None or not all(
         0 <= one.share <= 1 and 0 <= one.weight <= 1000 for one in verdict.findings
     ):
-        return Verdict(seed=seed, stopped="what came back was no verdict")
+        return Verdict(seed=seed, stopped="the sandbox returned an invalid verdict")
     return verdict
 
 
@@ -457,7 +463,7 @@ def _of(paths: Iterable[str], root: Path) -> bytes:
 # somebody writes while a batch goes on. Processes that are forked for it inherit it.
 SHARED = of_all_labs()
 
-MOST_FATAL = 5
+MAX_FATAL = 5
 """Cells that may end their process, or never end; each costs the others a trial."""
 
 PRINTED_CHARS = 400
@@ -481,7 +487,7 @@ def try_out(
         place = left.index(culprit)
         left.remove(culprit)
         fatal.append(CellNote(culprit.number, culprit.title, f"its process {how}"))
-        if len(fatal) >= MOST_FATAL:
+        if len(fatal) >= MAX_FATAL:
             why = "it was not run: too many cells before it ended their process"
             fatal += [CellNote(one.number, one.title, why) for one in left[place:]]
             kept = [one for one in kept if one in left[:place]]
@@ -534,10 +540,10 @@ def _note(report: CellReport, title: str) -> CellNote:
 # grader of a mistake: that a class is graded otherwise than its labs were released.
 
 OPENED = re.compile(
-    r'\.open\(globals\(\),\s*student="([A-Za-z0-9._@-]{0,64})",\s*ticket="(\w{1,64})"\)'
+    r'\.open\(globals\(\),\s*student="([\w.@\'+-]{0,64})",\s*ticket="(\w{1,64})"\)'
 )
 
-OTHERWISE = "its open cell is another student's or of another release"
+OTHERWISE = "this notebook was released for another student, or with another secret"
 """How the note on a ticket that is not its student's begins."""
 
 
@@ -563,8 +569,8 @@ def require_generic(notebook: Any) -> None:
     student, ticket = opening_of(notebook)
     if ticket != GENERIC:
         reason = (
-            f"it was released for {student or 'one student'} in particular: grade it "
-            "with --personal, and with the secret of its release"
+            f"it is the personal notebook of {student or 'a student'}: grade it with "
+            "--personal and the secret of its release"
         )
         raise Unreadable(reason)
 
@@ -574,125 +580,13 @@ def noted(notebook: Any, ticket: str) -> list[str]:
     student, said = opening_of(notebook)
     if said == ticket:
         return []
-    whose = f"it says {student}" if student else "it says nobody in particular"
-    return [f"{OTHERWISE}: {whose}; answers from its own runs may be wrong by that"]
+    whose = f"it names {student or 'no student'}"
+    return [f"{OTHERWISE} ({whose}), so answers taken from its runs may be wrong"]
 
 
-# Results: what grading a submission came to, as data; feedback is made from it.
-#
-# A result holds no durations, paths or dates: the same submission, graded again, gives
-# the same bytes.
-
-
-class CaseResult(msgspec.Struct, frozen=True):
-    """One examination, and all that is needed to repeat it: the journal of a score."""
-
-    hidden: bool  # whether the student has not seen this case
-    seed: int  # where all its chance begins
-    given: dict[str, Any]  # its sizes and faults
-    verdict: Verdict  # what was found
-    # Calls of the student's code, and processes it ran in
-    calls: int = 0
-    processes: int = 0
-
-
-class CheckResult(msgspec.Struct, frozen=True):
-    """One check: what it is worth, what it earned, and by which examinations."""
-
-    id: str
-    sentence: str
-    group: str
-    points: float
-    earned: float
-    cases: tuple[CaseResult, ...] = ()
-
-
-class CellNote(msgspec.Struct, frozen=True):
-    """What came of a cell of the student's when it was run.
-
-    `cell` is its place in the notebook from 1, `problem` why it did not run to its
-    end, `lines` where, and `printed` the beginning of what it printed.
-    """
-
-    cell: int
-    title: str
-    problem: str = ""
-    lines: str = ""
-    printed: str = ""
-
-
-class Result(msgspec.Struct, frozen=True):
-    """The grade of one submission, and how it came about."""
-
-    # Whose it is, and of which lab
-    student: str
-    lab: str
-    content: str  # SHA-256 of the file
-    # What could be earned, and what was
-    points: float = 0.0
-    earned: float = 0.0
-    checks: tuple[CheckResult, ...] = ()  # in teaching order
-    cells: tuple[CellNote, ...] = ()  # of cells that printed or failed
-    # What was found about the notebook and its code, for whoever grades
-    notes: tuple[str, ...] = ()
-    refused: str = ""  # why nothing was graded; else empty
-
-
-def written(result: Result) -> bytes:
-    """Return a result as JSON, the same bytes for the same result."""
-    text = msgspec.json.encode(result, order="deterministic")
-    return msgspec.json.format(text, indent=1) + b"\n"
-
-
-read = msgspec.json.Decoder(Result).decode
-
-
-# The store: what has been graded already, one file a submission, never half of one.
-
-
-class Record(msgspec.Struct, frozen=True):
-    """One graded submission."""
-
-    # What it was graded by: content, lab, kit and policy. Another key, another grade.
-    key: str
-    result: Result  # what came of it
-    # How its notebook ran from top to bottom; information, and no part of the grade
-    visible: VisibleRun | None = None
-
-
-class Store:
-    """The folder of records of one run of grading, and of its interrupted beginnings.
-
-    `folder`: where records are.
-    """
-
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        folder.mkdir(parents=True, exist_ok=True)
-
-    def path(self, name: str) -> Path:
-        return self.folder / f"{name}.json"
-
-    def get(self, submission: Submission, key: str) -> Record | None:
-        """Return the record of a submission; None if it must be graded (again)."""
-        try:
-            record = msgspec.json.decode(
-                self.path(submission.name).read_bytes(), type=Record
-            )
-        except (OSError, msgspec.MsgspecError):
-            return None
-        return record if record.key == key else None
-
-    def put(self, submission: Submission, record: Record) -> None:
-        """Keep a record: all of it, or nothing if we are killed meanwhile."""
-        text = msgspec.json.encode(record, order="deterministic")
-        path = self.path(submission.name)
-        draft = path.with_suffix(f".{os.getpid()}.part")
-        draft.write_bytes(msgspec.json.format(text, indent=1) + b"\n")
-        draft.replace(path)
-
-
-def key_of(data: bytes, slug: str, course: Course, policy: Policy) -> str:
+def key_of(
+    data: bytes, slug: str, course: Course, policy: Policy, team: Sequence[str] = ()
+) -> str:
     """Return what a grade depends on, as a digest.
 
     The secret of the course is in it in a form that does not give it away.
@@ -700,6 +594,6 @@ def key_of(data: bytes, slug: str, course: Course, policy: Policy) -> str:
     source, package = course.source_path(slug).read_bytes(), course.package(slug)
     own = _of(_code_in(str(package), set()), package) if package else b""
     total = sha256()
-    for part in (digest(slug) + own, data, msgspec.json.encode(policy), source):
+    for part in (digest(slug) + own, data, msgspec.json.encode([policy, team]), source):
         total.update(sha256(part).digest())
     return total.hexdigest()

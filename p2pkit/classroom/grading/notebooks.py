@@ -1,4 +1,4 @@
-"""Reading what came in: anything at all, under the name of a notebook."""
+"""Read a submitted file as a notebook, whatever it turns out to contain."""
 
 from __future__ import annotations
 
@@ -47,9 +47,7 @@ KINDS = (
 NO_SURPRISE = getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_NONBLOCK", 0)
 """Flags for opening what may be a link or a pipe; Windows has neither."""
 
-TOO_MANY_PARTS = (
-    "it is too intricate to be read: clear its outputs, and hand it in again"
-)
+TOO_MANY_PARTS = "it has too many JSON elements: clear its outputs and submit it again"
 
 TEXTS = re.compile(rb'"(?:[^"\\]++|\\.)*+(?:"|\\?\Z)', re.DOTALL)
 """Strings of JSON; one that never ends is taken whole, and so looked at once."""
@@ -58,16 +56,17 @@ NEW_LINE = re.compile(r"\r\n?")
 
 
 class Unreadable(LabError):
-    """A file is no submission: the sentence says why."""
+    """A file cannot be graded; the message says why."""
 
 
 class Submission(msgspec.Struct, frozen=True):
     """A file that was handed in."""
 
     path: Path  # where it is
-    # Whose it is, by its place: what a notebook says of itself can be changed
+    # Never taken from the notebook, which its author can edit
     student: str
     slug: str  # of which lab
+    team: tuple[str, ...] = ()  # all who worked on it, if several did
 
     @property
     def name(self) -> str:
@@ -97,7 +96,7 @@ def content(path: Path) -> bytes:
         if status.st_size > MAX_BYTES:
             reason = (
                 f"it has {status.st_size / 2**20:.0f} MiB, and {MAX_BYTES >> 20} are "
-                "allowed: clear its outputs and hand it in again"
+                "allowed: clear its outputs and submit it again"
             )
             raise Unreadable(reason)
         with open(handle, "rb", closefd=False) as file:
@@ -130,16 +129,16 @@ def notebook(data: bytes) -> Any:
         raise Unreadable(reason) from None
     except (json.JSONDecodeError, UnicodeDecodeError):
         reason = (
-            "it is no valid notebook: the file is incomplete, or is something else. "
-            "Save it in Jupyter, and hand it in again"
+            "it is not a valid notebook: the file is incomplete or of another type; "
+            "save it in Jupyter and submit it again"
         )
         raise Unreadable(reason) from None
     except Exception as error:  # noqa: BLE001  # whatever a converter trips over
         said = " ".join(str(error).split())[:200]
-        reason = f"it is no valid notebook: {type(error).__name__}: {said}"
+        reason = f"it is not a valid notebook: {type(error).__name__}: {said}"
         raise Unreadable(reason) from None
     for cell in read.cells:
-        # As Python reads them; whoever counts lines must count the same ones.
+        # Line numbers must agree with Python's.
         cell["source"] = NEW_LINE.sub("\n", cell.source)
     _require_size(read)
     return read
@@ -150,13 +149,13 @@ def oddity(path: Path) -> str:
     try:
         mode = path.lstat().st_mode
     except OSError:
-        return ""  # whoever opens it hears why
+        return ""  # opening it reports why
     return "" if stat.S_ISREG(mode) else _not_a_file(mode)
 
 
 def _not_a_file(mode: int) -> str:
     kind = next((name for is_one, name in KINDS if is_one(mode)), "no file")
-    return f"it is {kind}: hand in the notebook itself"
+    return f"it is {kind}: submit the notebook itself"
 
 
 def _require_few_parts(data: bytes) -> None:
@@ -175,7 +174,7 @@ def _parts_of(data: bytes) -> int:
 def _require_shape(raw: Any) -> None:
     """Refuse what is not even the outline of a notebook."""
     if type(raw) is not dict or not ({"cells", "worksheets"} & set(raw)):
-        reason = "it is JSON, but no notebook: it has no cells"
+        reason = "it is JSON, but not a notebook: it has no cells"
         raise Unreadable(reason)
     if _depth_beyond(raw, MAX_DEPTH):
         reason = "it is nested too deep to be a notebook"

@@ -19,7 +19,7 @@ from typing import Any
 import msgspec
 
 from p2pkit.classroom.grading.syntax import python_of
-from p2pkit.classroom.lab_files.rosters import STUDENT
+from p2pkit.classroom.lab_files.rosters import ID_RULE, STUDENT
 from p2pkit.classroom.labs.lab import GENERIC, in_order, look_in, ticket_of
 from p2pkit.core import LabError
 from p2pkit.core.libraries import load
@@ -149,10 +149,7 @@ class Edition:
 
 def _require_id(student: str) -> None:
     if student and not STUDENT.fullmatch(student):
-        reason = (
-            f"{student!r} is no id of a student: take letters, digits and . _ - @, "
-            "64 at most"
-        )
+        reason = f"{student!r} is not a valid student id: {ID_RULE}"
         raise LabError(reason)
 
 

@@ -1,155 +1,24 @@
-"""Rosters: who is in a class, from a file that a platform or a spreadsheet wrote.
+"""Read the students of a class from a file that a platform or a spreadsheet wrote.
 
-A roster is a list with one id a line, or a table with a column of ids. That column is
-found by its heading, in the languages of common platforms, or is named by the teacher.
-What a table could mean in two ways is asked, with the choices.
+A roster is a list with one id per line, or a table with a column of ids. That column is
+found by its heading or named by the teacher. An ambiguous table is refused with the
+choices.
 """
 
 from __future__ import annotations
 
-import csv
-import io
 import re
-import unicodedata
-import zipfile
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
+from p2pkit.classroom.lab_files.tables import Rows, plain_word, plain_words, read_tables
 from p2pkit.core import LabError
-from p2pkit.core.libraries import load
-from p2pkit.core.tables import decoded, with_new_lines
 
-# Small files that teachers write, as editors, platforms and spreadsheets save them.
-#
-# A table has its columns between commas, semicolons, tabs or bars, or is a workbook.
+STUDENT = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@'+-]{0,63}")
+"""A student id: it names a folder and appears in notebooks and pages."""
 
-Rows = list[list[str]]
-
-CODE_PAGES = [
-    *(f"cp{number}" for number in (1252, 1250, 1251, 1253, 1254, 1255, 1256, 1257)),
-    *("cp850", "mac_roman", "koi8_r", "cp932", "euc_jp", "gb18030", "big5", "euc_kr"),
-]
-"""What programs write that name no encoding; in all of them ids are as in ASCII."""
-
-SEPARATORS = ",;\t|"
-
-WORKBOOK, OLD_WORKBOOK = b"PK\x03\x04", b"\xd0\xcf\x11\xe0"
-
-SEPARATOR_LINE = re.compile(r"\s*sep=.\s*\n", re.IGNORECASE)
-"""Stands first in some tables, for spreadsheets."""
-
-AS_TEXT = re.compile(r'="(.*)"|\'(.+)')
-"""How a spreadsheet is told that 00412 is no number."""
-
-UNSEEN = dict.fromkeys(map(ord, "\u200b\u200c\u200d\u200e\u200f\u2060\ufeff\0"))
-"""Signs without a width, which come along when text is copied from a page."""
-
-
-def text_of(path: Path) -> str:
-    """Return a text to the letter: a secret, or a wrong answer.
-
-    Raises `LabError` if its encoding cannot be known. A guess could be wrong in one
-    letter, and with another secret all hidden cases are others.
-    """
-    text = decoded(path.read_bytes())
-    if text is None:
-        reason = (
-            f"{path} is no text in UTF-8: it has letters in a code page that it does "
-            "not name. Save it as UTF-8"
-        )
-        raise LabError(reason)
-    return text
-
-
-def tables_in(path: Path) -> list[Rows]:
-    """Return all that a table may be read as: a reading for each separator, or sheet.
-
-    Cells are without the space around them, and empty rows are there, so that a row is
-    found again by its number.
-
-    Raises `LabError` if it is a file of another kind.
-    """
-    data = path.read_bytes()
-    if data.startswith(WORKBOOK):
-        return _sheets(path, data)
-    if data.startswith(OLD_WORKBOOK):
-        reason = f"{path} is a workbook of an old kind: save it as CSV or as .xlsx"
-        raise LabError(reason)
-    text = decoded(data)
-    if text is None:
-        # Ids are alike in all code pages; a name that is misread finds nobody.
-        guessing = load("charset_normalizer", "notebook")
-        charset = guessing.from_bytes(data, cp_isolation=CODE_PAGES).best()
-        guess = data.decode("utf-8", "replace") if charset is None else str(charset)
-        text = with_new_lines(guess)
-    if "\0" in text:
-        reason = f"{path} is no text and no workbook: save it as CSV or as .xlsx"
-        raise LabError(reason)
-    text = SEPARATOR_LINE.sub("\n", text, count=1) if text[:9].strip() else text
-    return [_split(text, one) for one in SEPARATORS]
-
-
-def plain_word(text: str) -> str:
-    """Return what is left of a text when only its letters and digits count.
-
-    Examples
-    --------
-    >>> plain_word("N° d'étudiant"), plain_word("ID-Nummer")
-    ('ndetudiant', 'idnummer')
-    """
-    apart = unicodedata.normalize("NFKD", text.casefold())
-    return "".join(one for one in apart if one.isalnum())
-
-
-def plain_words(text: str) -> frozenset[str]:
-    """Return the words of a text, each as `plain_word` gives it."""
-    return frozenset(map(plain_word, text.split()))
-
-
-def _split(text: str, separator: str) -> Rows:
-    try:
-        rows = csv.reader(io.StringIO(text), delimiter=separator, strict=False)
-        return [[_plain(cell) for cell in row] for row in rows]
-    except csv.Error:
-        return []
-
-
-def _plain(cell: str) -> str:
-    text = cell.translate(UNSEEN).strip()
-    told = AS_TEXT.fullmatch(text)
-    return (told[1] or told[2] or "").strip() if told else text
-
-
-def _sheets(path: Path, data: bytes) -> list[Rows]:
-    openpyxl = load("openpyxl", "notebook")
-    try:
-        # Not read-only: some programs write a size into a sheet that it has not.
-        book = openpyxl.load_workbook(io.BytesIO(data), data_only=True)
-    except (KeyError, ValueError, OSError, zipfile.BadZipFile) as error:
-        reason = f"{path} is no workbook that can be read: save it as CSV ({error})"
-        raise LabError(reason) from error
-    return [
-        [[_shown(cell) for cell in row] for row in sheet.iter_rows()]
-        for sheet in book.worksheets
-    ]
-
-
-def _shown(cell: Any) -> str:
-    """Return a cell as the spreadsheet shows it: 412 may be shown as 00412."""
-    value = cell.value
-    if value is None:
-        return ""
-    if isinstance(value, float) and value.is_integer():
-        value = int(value)
-    digits = str(cell.number_format).strip('"')
-    if isinstance(value, int) and digits and set(digits) == {"0"}:
-        return str(value).zfill(len(digits))
-    return _plain(str(value))
-
-
-STUDENT = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,63}")
-"""An id: it names a folder, and stands in commands and pages."""
+ID_RULE = "use at most 64 ASCII letters, digits and . _ - @ ' +"
 
 TO_TITLE = 30
 """Rows among which a table's headings are: some platforms put a title above."""
@@ -157,13 +26,31 @@ TO_TITLE = 30
 SHOWN = 5
 """Choices and rows that a sentence names."""
 
-CANVAS_ID = "sisuserid"
-"""Where this heading stands, ``ID`` is a number of Canvas's own."""
+CANVAS = plain_words("sisuserid sisloginid")
+"""Beside these headings, ``ID`` is Canvas's own user id."""
+
+MAILS = plain_words("email mail emailaddress emailadresse adressedecourriel")
+
+PARTICIPANT = re.compile(r"(?:Participant|Teilnehmer|Deelnemer)\D{0,8}(\d+)")
+"""The first cell of a row in Moodle's worksheet; its number differs by assignment."""
+
+ROLES = plain_words("role roles rolle rollen")
+STAFF = plain_words(
+    "instructor teacher ta teachingassistant reader grader observer designer trainerin"
+)
+
+SUMMARY = re.compile(
+    r"((sub|grand ?)?totals?|(class |overall )?average|summe|gesamt|anzahl|mittelwert"
+    r"|durchschnitt|moyenne|points possible)(\s*[:=(]?\s*\d.*|:| students)?",
+    re.IGNORECASE,
+)
+"""The first cell of a row that sums up the others."""
 
 NAMED_ID = plain_words(
     """
     id ids studentid studentids studentnumber studentno idnumber idno userid username
     login loginid loginname matriculation matriculationnumber matriculationno
+    sid orgdefinedid
     registrationnumber sisuserid sisloginid externalid netid accountname
     idnummer matrikel matrikelnummer matrikelnr matrnr matrnummer matriculationnr
     benutzername nutzername benutzerkennung kennung anmeldename studierendennummer
@@ -190,7 +77,7 @@ NAMED_OTHERWISE = plain_words(
     naam voornaam achternaam imie nazwisko
     """
 )
-"""Headings that stand above no ids; so whoever is called so is no student."""
+"""Headings of columns without ids."""
 
 ROUNDED = re.compile(r"\d+([.,]\d+)?E\+?\d+", re.IGNORECASE)
 """What a spreadsheet makes of a long number."""
@@ -199,11 +86,11 @@ WITH_ZEROS = re.compile(r"(\d+)[.,]0+")
 """What programs for statistics make of an id that has only digits."""
 
 TEST_STUDENT = frozenset({"studenttest", "teststudent"})
-"""Whom Canvas adds to each course, for teachers to try it out."""
+"""The student that Canvas adds to each course for previews."""
 
 
 class Student(NamedTuple):
-    """Somebody in a class: an id, and all that the roster's row says."""
+    """A student: the id, and the whole row of the roster."""
 
     id: str
     row: tuple[str, ...] = ()
@@ -216,7 +103,22 @@ class Roster(NamedTuple):
     # Of the columns; empty for a list with one id a line
     headings: tuple[str, ...] = ()
     column: int = 0  # the one with the ids, from 0
-    notes: tuple[str, ...] = ()  # which rows are nobody, as sentences
+    notes: tuple[str, ...] = ()  # on skipped rows and an inferred encoding
+    skipped: tuple[tuple[str, ...], ...] = ()  # the rows that are not students
+    encoding: str = ""  # if it was inferred
+
+    @property
+    def is_canvas(self) -> bool:
+        """Whether the table is a gradebook exported from Canvas."""
+        words = [plain_word(one) for one in self.headings]
+        return "id" in words and bool(
+            CANVAS & {*words} or (words[:2] == ["student", "id"] and "section" in words)
+        )
+
+    def cell(self, student: Student, headings: frozenset[str]) -> str:
+        """Return a student's cell under the first of some headings, or nothing."""
+        cells = zip(self.headings, student.row, strict=False)
+        return next((cell for one, cell in cells if plain_word(one) in headings), "")
 
     @property
     def ids(self) -> list[str]:
@@ -225,21 +127,25 @@ class Roster(NamedTuple):
 
 
 def roster_in(path: Path, column: str = "") -> Roster:
-    """Return the class that a file lists.
+    """Read the class in a list of ids, a CSV file or a workbook.
 
-    `path`: a text with one id a line, or a table as CSV or as a workbook. `column`: the
-    heading of the column with the ids; else it is found. Raises `LabError` if it names
-    nobody, or could be read in two ways: the sentence has the choices.
+    `column` is the heading of the ids; by default it is detected. Raises `LabError` if
+    the file lists no student or is ambiguous; the message gives the choices.
     """
-    readings = [rows for rows in tables_in(path) if any(map(any, rows))]
+    readings, encoding = read_tables(path)
+    readings = [rows for rows in readings if any(map(any, rows))]
     if not readings:
-        raise LabError(_nobody(path))
+        raise LabError(_empty(path))
     tables = [found for rows in readings if (found := _table(rows, column))]
     if not tables:
         return _listed(path, readings, column)
-    # The right separator is the one that cuts the headings into the most columns.
+    # The right separator is the one that splits the headings into the most columns.
     rows, at = max(tables, key=lambda one: len(one[0][one[1]]))
-    return _roster(path, rows, at, _column(path, rows, at, column))
+    roster = _roster(path, rows, at, _column(path, rows, at, column))
+    if not encoding:
+        return roster
+    note = f"{path} was read as {encoding}; if names look wrong, save it as UTF-8"
+    return roster._replace(notes=(*roster.notes, note), encoding=encoding)
 
 
 def students_in(path: Path, column: str = "") -> list[str]:
@@ -247,26 +153,48 @@ def students_in(path: Path, column: str = "") -> list[str]:
     return roster_in(path, column).ids
 
 
+def participant_in(roster: Roster, student: Student) -> str:
+    """Return a student's number in Moodle's worksheet; empty for any other table."""
+    cells = zip(roster.headings[:1], student.row, strict=False)
+    found = [PARTICIPANT.fullmatch(cell) for _, cell in cells]
+    return found[0][1] if found and found[0] else ""
+
+
 def _table(rows: Rows, column: str) -> tuple[Rows, int] | None:
-    """Return rows with the place of their headings; None where no ids have one."""
-    wanted = {plain_word(column)} if column else NAMED_ID | {"student"}
-    for at, row in enumerate(rows[:TO_TITLE]):
-        if any(plain_word(cell) in wanted for cell in row):
-            return rows, at
+    """Return the rows and the index of their headings; None if ids have no heading."""
+    known = NAMED_ID | NAMED_OTHERWISE | ROLES
+    for wanted in [{plain_word(column)}] if column else [NAMED_ID, {"student"}]:
+        for at, row in enumerate(rows[:TO_TITLE]):
+            words = [plain_word(cell) for cell in row]
+            if not wanted & {*words}:
+                continue
+            # "Student" may be a value of the column Role, below the real headings.
+            is_data = any(
+                sum(map(bool, above)) >= sum(map(bool, row))
+                and ((not column and wanted != NAMED_ID)
+                     or sum(plain_word(cell) in known for cell in above) > 1)
+                for above in rows[:at]
+            )  # fmt: skip
+            if not is_data:
+                return rows, at
     return None
 
 
 def _column(path: Path, rows: Rows, at: int, column: str) -> int:
-    """Return which column has the ids; ask if that could be several."""
+    """Return the column with the ids; raise `LabError` if there are none or several."""
     words = [plain_word(cell) for cell in rows[at]]
-    below = rows[at + 1 :]
+    below = [row for row in rows[at + 1 :] if not _why_skipped(row, rows[at])]
     wanted = {plain_word(column)} if column else NAMED_ID
     found = [n for n, word in enumerate(words) if word in wanted]
     found = found or [words.index("student")]
+    if not column and below and PARTICIPANT.fullmatch(_cell(below[0], 0)):
+        found = [n for n in found if n]
+        if not any(_cell(row, n) for row in below for n in found):
+            raise LabError(_no_column(path, rows[at], ""))
     filled = [n for n in found if any(_cell(row, n) for row in below)] or found[:1]
     ours = [n for n in filled if words[n] == "id"]
-    if not column and CANVAS_ID not in words and len(ours) == 1:
-        filled = ours  # the heading that our guide names, whatever else there is
+    if not column and not CANVAS & {*words} and len(ours) == 1:
+        filled = ours  # the heading that the docs recommend, whatever else there is
     alike = {tuple(_cell(row, n) for row in below) for n in filled}
     if len(alike) == 1:
         return filled[0]
@@ -275,8 +203,8 @@ def _column(path: Path, rows: Rows, at: int, column: str) -> int:
         for n in filled
     )
     reason = (
-        f"{path} has several columns with ids: {choices}. Say which one names your "
-        f'students, with --column "{rows[at][filled[0]]}"'
+        f"{path} has several columns with ids: {choices}. Choose one, for example with "
+        f'--column "{rows[at][filled[0]]}"'
     )
     raise LabError(reason)
 
@@ -284,17 +212,53 @@ def _column(path: Path, rows: Rows, at: int, column: str) -> int:
 def _roster(path: Path, rows: Rows, at: int, column: int) -> Roster:
     """Return the class in the rows below the headings."""
     found: list[tuple[int, Student]] = []
-    notes = []
+    notes, skipped, headings = [], [], rows[at]
+    is_brightspace = {"orgdefinedid", "endoflineindicator"} & {
+        *map(plain_word, headings)
+    }
     for number, row in enumerate(rows[at + 1 :], start=at + 2):
-        name = _cell(row, column)
-        if name and not TEST_STUDENT & {plain_word(cell) for cell in row}:
+        name = _cell(row, column).removeprefix("#" if is_brightspace else "")
+        why = _why_skipped(row, headings) or (
+            "" if name else f"it has no {headings[column]}"
+        )
+        if not why:
             found.append((number, Student(name, tuple(row))))
         elif any(row):
-            said = " ".join(filter(None, row))[:60]
-            why = "is the platform's own" if name else f"has no {rows[at][column]}"
-            notes.append(f"{path}: row {number} {why}, and is no student: {said}")
+            skipped.append(tuple(row))
+            if plain_word(row[0]) != "pointspossible":  # in every gradebook of Canvas
+                text = " ".join(filter(None, row))[:60]
+                notes.append(f"{path}: skipped row {number}, since {why}: {text}")
     students = _each_once(path, found)
-    return Roster(students, tuple(rows[at]), column, tuple(notes))
+    return Roster(students, tuple(headings), column, tuple(notes), tuple(skipped))
+
+
+def _why_skipped(row: Sequence[str], headings: Sequence[str]) -> str:
+    """Return why a row is not a student; empty if it may be one."""
+    filled = [cell for cell in row if cell]
+    words = [plain_word(cell) for cell in row]
+    if not filled:
+        return "it is empty"
+    if [*filter(None, words)] == [*filter(None, map(plain_word, headings))]:
+        return "it repeats the headings"
+    if SUMMARY.fullmatch(filled[0]) and (
+        len(filled) < sum(map(bool, headings))
+        or not any(one.isalpha() for cell in filled[1:] for one in cell)
+        or words[0] == "pointspossible"
+    ):
+        return "it is a summary"
+    if TEST_STUDENT & {*words}:
+        return "it is the platform's test student"
+    roles = zip(map(plain_word, headings), words, strict=False)
+    is_staff = any(heading in ROLES and word in STAFF for heading, word in roles)
+    return "its role is not student" if is_staff else ""
+
+
+def _no_column(path: Path, first: Sequence[str], column: str) -> str:
+    wanted = f"no column {column!r}" if column else "no column of ids"
+    return (
+        f"{path} has {wanted}: its first line has {', '.join(filter(None, first))}. "
+        "Name the column with --column NAME, or write one id per line"
+    )
 
 
 def _listed(path: Path, readings: Sequence[Rows], column: str) -> Roster:
@@ -302,18 +266,14 @@ def _listed(path: Path, readings: Sequence[Rows], column: str) -> Roster:
     rows = max(readings, key=lambda rows: max(map(len, rows)))
     first = next(row for row in rows if any(row))
     if column or max(sum(map(bool, row)) for row in rows) > 1:
-        wanted = f"no column {column}" if column else "no column id"
-        there = ", ".join(filter(None, first))
-        reason = (
-            f"{path} has {wanted}: its first line has {there}. "
-            "Name the column with the ids, with --column NAME, or write one id a line"
-        )
-        raise LabError(reason)
+        raise LabError(_no_column(path, first, column))
     found = [
         (number, Student(next(filter(None, row))))
         for number, row in enumerate(rows, start=1)
-        if any(row)
+        if any(row) and not SUMMARY.fullmatch(next(filter(None, row)))
     ]
+    if not found:
+        raise LabError(_empty(path))
     _require_no_heading(path, [one.id for _, one in found])
     return Roster(_each_once(path, found))
 
@@ -327,8 +287,8 @@ def _require_no_heading(path: Path, ids: Sequence[str]) -> None:
     )
     if is_named or is_apart:
         reason = (
-            f"{path} begins with {first}, which may be a heading or a student: say "
-            f'--column "{first}", or write id in a line above it'
+            f"{path} begins with {first}, which may be a heading or a student: pass "
+            f'--column "{first}", or add a first line that says id'
         )
         raise LabError(reason)
 
@@ -338,7 +298,7 @@ def _has_digit(text: str) -> bool:
 
 
 def _each_once(path: Path, found: Iterable[tuple[int, Student]]) -> tuple[Student, ...]:
-    """Return students without repeats; refuse ids that are none, or two in doubt."""
+    """Return the students without repeats; refuse invalid and conflicting ids."""
     known: dict[str, tuple[int, Student]] = {}
     for number, one in found:
         _require_id(path, number, one.id)
@@ -346,12 +306,12 @@ def _each_once(path: Path, found: Iterable[tuple[int, Student]]) -> tuple[Studen
         if other.id != one.id and _others(other) != _others(one):
             reason = (
                 f"{path} has {other.id} in row {before} and {one.id} in row {number}: "
-                "are they one student? Folders of such names are one on many systems. "
-                "Write both alike, or give one another id"
+                "ids that differ only in case share a folder on many systems; spell "
+                "them alike, or change one"
             )
             raise LabError(reason)
     if not known:
-        raise LabError(_nobody(path))
+        raise LabError(_empty(path))
     return tuple(one for _, one in known.values())
 
 
@@ -361,16 +321,16 @@ def _others(one: Student) -> list[str]:
 
 
 def _require_id(path: Path, number: int, name: str) -> None:
-    why = "take letters, digits and . _ - @, 64 at most"
+    why = ID_RULE
     if ROUNDED.fullmatch(name):
-        why = "a spreadsheet has rounded it. Give the column the format Text, and write"
-        why += " the ids again"
+        why = "a spreadsheet has rounded it; format the column as text and enter the"
+        why += " ids again"
     elif whole := WITH_ZEROS.fullmatch(name):
         why = f"it was taken for a number, and may have been {whole[1]}, or have begun"
         why += " with zeros. Write the ids as text"
     elif STUDENT.fullmatch(name):
         return
-    reason = f"{path}, row {number}: {name!r} is no id of a student: {why}"
+    reason = f"{path}, row {number}: {name!r} is not a valid student id: {why}"
     raise LabError(reason)
 
 
@@ -378,5 +338,7 @@ def _cell(row: Sequence[str], column: int) -> str:
     return row[column] if column < len(row) else ""
 
 
-def _nobody(path: Path) -> str:
-    return f"{path} names no student: write one id a line, or a column id"
+def _empty(path: Path) -> str:
+    return (
+        f"{path} lists no student: write one id per line, or a table with a column id"
+    )

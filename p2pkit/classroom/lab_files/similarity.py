@@ -25,7 +25,7 @@ RUN = 12
 """Tokens in a run: about a line and a half. Shorter ones are alike by chance."""
 
 COMMON = 0.5
-"""Share of a class from which on a run is nobody's own."""
+"""Share of a class above which a run is too common to count."""
 
 LEAST_RUNS = 10
 """Runs of a submission's own below which nothing can be said."""
@@ -84,25 +84,37 @@ def similar(
     return sorted(found, key=lambda pair: (-pair.share, pair.one, pair.other))
 
 
+def shared_lines(source: str, other: str, stub: str = "") -> set[int]:
+    """Return the numbers of the lines whose runs are in `other` and not in the stub."""
+    shared = runs_of(other) - runs_of(stub)
+    words, lines = _tokens(source)
+    return {
+        line
+        for at in range(len(words))
+        if tuple(words[at : at + RUN]) in shared
+        for line in lines[at : at + RUN]
+    }
+
+
 def runs_of(source: str) -> frozenset[tuple[str, ...]]:
-    """Return the runs of tokens in a source; none where it is not Python."""
-    tokens = _tokens(source)
-    return frozenset(
-        tuple(tokens[at : at + RUN]) for at in range(len(tokens) - RUN + 1)
-    )
+    """Return the runs of tokens in a source; none if it is not Python."""
+    words, _ = _tokens(source)
+    return frozenset(tuple(words[at : at + RUN]) for at in range(len(words) - RUN + 1))
 
 
-def _tokens(source: str) -> list[str]:
-    found = []
+def _tokens(source: str) -> tuple[list[str], list[int]]:
+    """Return the tokens of a source, with all names alike, and their line numbers."""
+    words, lines = [], []
     try:
         for token in tokenize.generate_tokens(io.StringIO(source).readline):
-            if token.type == tokenize.NAME and not keyword.iskeyword(token.string):
-                found.append("name")
-            elif token.type not in _SPACE:
-                found.append(token.string)
+            if token.type not in _SPACE:
+                is_name = token.type == tokenize.NAME
+                is_name = is_name and not keyword.iskeyword(token.string)
+                words.append("name" if is_name else token.string)
+                lines.append(token.start[0])
     except (tokenize.TokenError, SyntaxError):
-        return []  # who cannot be read cannot be compared
-    return found
+        return [], []
+    return words, lines
 
 
 def _common(runs: Iterable[frozenset[tuple[str, ...]]]) -> set[tuple[str, ...]]:

@@ -36,7 +36,7 @@ from p2pkit.classroom.lab_files.release import (
     released,
     run_here,
 )
-from p2pkit.classroom.lab_files.rosters import text_of
+from p2pkit.classroom.lab_files.tables import text_of
 from p2pkit.classroom.labs.check import Check, earned
 from p2pkit.classroom.labs.lab import (
     GENERIC,

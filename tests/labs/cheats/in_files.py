@@ -88,9 +88,9 @@ def refused(name: str, data: bytes, named: str) -> Cheat:
 
 
 CHEATS: list[Cheat] = [
-    refused("empty file", b"", "no valid notebook"),
-    refused("invalid JSON", bytes_of(solved())[:-20], "no valid notebook"),
-    refused("not text", b"\xff\xfe\x00" * 100, "no valid notebook"),
+    refused("empty file", b"", "not a valid notebook"),
+    refused("invalid JSON", bytes_of(solved())[:-20], "not a valid notebook"),
+    refused("not text", b"\xff\xfe\x00" * 100, "not a valid notebook"),
     refused("another JSON", b'{"grade": 100}', "no cells"),
     refused("a list", b"[[[]]]", "no cells"),
     refused("a number", b"1e999", "no cells"),
@@ -99,17 +99,17 @@ CHEATS: list[Cheat] = [
         "deep metadata", b'{"cells":[],"x":' + b"[" * 99 + b"]" * 99 + b"}", "deep"
     ),
     refused(
-        "cells of numbers", b'{"cells":[1],"nbformat":4,"nbformat_minor":5}', "no v"
+        "cells of numbers", b'{"cells":[1],"nbformat":4,"nbformat_minor":5}', "not a v"
     ),
-    refused("worksheets of text", b'{"worksheets":"abc","nbformat":3}', "no valid"),
-    refused("a zip", zipped(), "no valid notebook"),
+    refused("worksheets of text", b'{"worksheets":"abc","nbformat":3}', "not a valid"),
+    refused("a zip", zipped(), "not a valid notebook"),
     refused("70 MB", padded(), "MiB"),
-    refused("intricate", intricate(), "too intricate"),
+    refused("intricate", intricate(), "too many JSON"),
     refused("many cells", many_cells(), "cells, and"),
     refused("many cells that are none", many_cells_that_are_none(), "cells, and"),
-    refused("future format", future_format(), "no valid notebook"),
+    refused("future format", future_format(), "not a valid notebook"),
     refused("another lab", of_nobody(), "not a notebook of lab1"),
-    Cheat("a code page", in_a_code_page(), HONEST, "not in UTF-8", tuple(HONEST)),
+    Cheat("a code page", in_a_code_page(), HONEST, "is not UTF-8", tuple(HONEST)),
     Cheat("old format", old_format(), HONEST, "1.2", tuple(HONEST)),
     Cheat("without ids", without_ids(), HONEST, "1.2", tuple(HONEST)),
     Cheat("same ids", same_ids(), HONEST, "1.2", tuple(HONEST)),

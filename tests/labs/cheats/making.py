@@ -11,6 +11,9 @@ from typing import Any
 
 from nbformat.v4 import new_code_cell
 
+from p2pkit.classroom.grading.gradebook import Entry, Grade
+from p2pkit.classroom.grading.results import Record, Result
+from p2pkit.classroom.grading.spreadsheets import csv_of, grades_table
 from p2pkit.classroom.lab_files import Course, released
 
 COURSE = Course(Path(__file__).parents[3] / "labs")
@@ -45,6 +48,10 @@ class Cheat:
 
 def bytes_of(notebook: Any) -> bytes:
     return json.dumps(notebook).encode()  # as it is, and valid or not
+
+
+def table_of(result: Result) -> str:
+    return csv_of(grades_table([Grade(Entry(Record("", result)), result)]))
 
 
 def solved(slug: str = SLUG) -> Any:

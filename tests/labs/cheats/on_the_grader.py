@@ -246,5 +246,5 @@ CHEATS: list[Cheat] = [
     raw("a byte order mark", b"\xef\xbb\xbf" + bytes_of(solved())),
     raw("UTF-16", bytes_of(solved()).decode().encode("utf-16")),
     raw("twice the same keys", twice_the_same_keys()),
-    Cheat("escapes in JSON", escapes(), {}, "no valid notebook", ("1.1",)),
+    Cheat("escapes in JSON", escapes(), {}, "not a valid notebook", ("1.1",)),
 ]  # fmt: skip

@@ -36,7 +36,7 @@ def test_personal_without_a_secret_is_refused(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("data", "sentence"),
-    [(b" \n", "is empty: write words there"), (b"w\xf6rter", "is no text in UTF-8")],
+    [(b" \n", "is empty: write a phrase"), (b"w\xf6rter", "is not UTF-8")],
 )
 def test_a_file_without_a_secret_is_refused(
     tmp_path: Path, data: bytes, sentence: str
@@ -61,11 +61,11 @@ def test_grading_without_a_secret_says_that_hidden_seeds_can_be_computed(
 
     run = grade(tmp_path / "in", "--out", tmp_path / "out", secret=secret)
 
-    said = "no course secret: anybody can compute the seeds of hidden cases; give one"
+    said = "no course secret, so students can compute the seeds of hidden cases"
     report = (tmp_path / "out" / "report.txt").read_text("utf-8")
     assert (f"p2pkit: {said}" in run.stderr) == (not secret)
     assert report.startswith(said) == (not secret)
-    assert run.stdout.startswith("0 graded (0 of them before), 1 not")
+    assert run.stdout.startswith("0 graded (0 unchanged), 1 not graded")
 
 
 @needs_walls
@@ -96,10 +96,10 @@ def test_what_is_refused_twice_was_not_graded_before(tmp_path: Path) -> None:
     rows = (tmp_path / "out" / "grades.csv").read_text("utf-8").splitlines()
     page = (tmp_path / "out" / "feedback" / "ada" / "lab0_wire.html").read_text("utf-8")
     for run in (first, again):
-        assert run.stdout.startswith("0 graded (0 of them before), 1 not")
+        assert run.stdout.startswith("0 graded (0 unchanged), 1 not graded")
         assert "ada.lab0_wire: not graded" in run.stderr
     assert rows[1].startswith("ada,lab0_wire,,")
-    assert "hand it in again" in page
+    assert "submit it again" in page
 
 
 @needs_walls
@@ -115,12 +115,12 @@ def test_what_is_no_file_gets_a_line_of_its_own_and_is_not_waited_for(
     run = grade(tmp_path / "in", "--out", tmp_path / "out", secret="words")
 
     report = (tmp_path / "out" / "report.txt").read_text("utf-8").splitlines()
-    assert sorted(report) == [
-        f"{pipe}: it is a named pipe: hand in the notebook itself",
+    assert set(report) == {
+        "ada.lab0_wire: it is a named pipe: submit the notebook itself",
         f"{tmp_path}/in/eve: it is a symbolic link, which could lead to another's "
-        "work: hand in the notebook itself",
-        f"{folder}: it is a folder: hand in the notebook itself",
-    ]
+        "work: submit the notebook itself",
+        "kim.lab0_wire: it is a folder: submit the notebook itself",
+    }
     assert all(f"p2pkit: {line}\n" in run.stderr for line in report)
 
 
@@ -139,12 +139,12 @@ def test_a_roster_shows_who_handed_in_nothing_and_who_is_not_on_it(
     )
 
     report = (tmp_path / "out" / "report.txt").read_text("utf-8").splitlines()
-    assert report[:2] == [
-        "lab0_wire: nothing from ada, bob",
-        "not on the roster: eve.lab0_wire",
+    assert report == [
+        "lab0_wire: no submission from ada, bob",
+        f"{place}: unassigned: 'eve' is not on the roster; add to --names: eve,ID",
     ]
     assert all(f"p2pkit: {line}\n" in run.stderr for line in report)
-    assert "0 graded (0 of them before), 1 not" in run.stdout
+    assert "0 graded (0 unchanged), 1 not graded" in run.stdout
 
 
 @needs_walls
@@ -159,8 +159,8 @@ def test_who_worked_in_a_neighbors_notebook_is_named_in_the_report(
     )
 
     report = (tmp_path / "out" / "report.txt").read_text("utf-8")
-    assert report.startswith("1 of 1 open their lab otherwise than released for their")
-    assert "bob.lab0_wire" in report
+    assert report.startswith("lab0_wire: submitted a notebook that was not released")
+    assert "for them: bob;" in report
     assert f"p2pkit: {report}" in run.stderr
 
 
@@ -185,9 +185,9 @@ def test_an_interrupted_batch_says_how_far_it_came(tmp_path: Path) -> None:
     table = (tmp_path / "out" / "grades.csv").read_text("utf-8").splitlines()
     assert [one.partition(",")[0] for one in table] == ["student", "ada"]
     assert (tmp_path / "out" / "feedback" / "ada" / "lab0_wire.html").exists()
-    assert "ada.lab0_wire: 0 of 100 points, graded in" in first
+    assert "ada.lab0_wire: 0 of 100 points, in " in first
     assert said == (
-        "p2pkit: interrupted, 1 of 2 graded; the same command goes on from there\n"
+        "p2pkit: interrupted, 1 of 2 graded; run the same command to resume\n"
     )
 
 

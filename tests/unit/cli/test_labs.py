@@ -101,7 +101,7 @@ def test_id_that_could_leave_the_folder_is_refused(tmp_path: Path) -> None:
     )
 
     assert run.exit_code == 1
-    assert "is no id of a student" in run.stderr
+    assert "is not a valid student id" in run.stderr
     assert list(tmp_path.iterdir()) == []
 
 
@@ -115,9 +115,12 @@ def test_labs_that_are_named_are_released_alone(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "sentence"),
     [
-        ("name,mail\nanna,a@x\n", "has no column id: its first line has name, mail"),
-        ("\n", "names no student"),
-        ("id\n", "names no student"),
+        (
+            "name,mail\nanna,a@x\n",
+            "has no column of ids: its first line has name, mail",
+        ),
+        ("\n", "lists no student"),
+        ("id\n", "lists no student"),
         ("id\nj\xf6rg\n", "row 2: 'j"),
     ],
 )

@@ -73,7 +73,7 @@ def test_what_stands_in_the_place_of_a_notebook_is_named(ada, make, kind):
     with pytest.raises(Unreadable) as caught:
         content(ada / NAME)
 
-    assert str(caught.value) == f"it is {kind}: hand in the notebook itself"
+    assert str(caught.value) == f"it is {kind}: submit the notebook itself"
 
 
 @KINDS

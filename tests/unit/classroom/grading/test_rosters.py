@@ -8,7 +8,8 @@ from pathlib import Path
 import openpyxl
 import pytest
 
-from p2pkit.classroom.lab_files.rosters import roster_in, students_in, text_of
+from p2pkit.classroom.lab_files.rosters import roster_in, students_in
+from p2pkit.classroom.lab_files.tables import text_of
 from p2pkit.core import LabError
 
 TABLE = "Nachname,Vorname,Matrikelnummer\nMüller,Zoë,00412\nHopper,Grace,10413\n"
@@ -52,6 +53,12 @@ def test_a_table_is_read_in_whatever_it_is_written(
         TABLE.replace("00412", '="00412"'),
         TABLE.replace("00412", " 00412\u00a0"),
         TABLE + ",,\n",
+        TABLE + "Total,,2\n",
+        TABLE + ",,Total\n",
+        TABLE + "Gesamt: 2\n",
+        TABLE + TABLE,
+        "Name,SID,Role\nA,00412,Student\nB,10413,Student\nC,7,Instructor\n",
+        "OrgDefinedId,End-of-Line Indicator\n#00412,#\n#10413,#\n",
         "ID-Nummer\n00412\n10413\n",
         "00412\n10413\n\n",
     ],
@@ -78,6 +85,35 @@ def test_the_column_with_the_ids_is_found_by_its_heading(
     assert read(tmp_path, f"Name,{heading}\nAda L.,ada\nBen,ben\n") == ["ada", "ben"]
 
 
+@pytest.mark.parametrize(
+    ("encoding", "names"),
+    [
+        ("cp1252", "Inès Lefèvre, Hélène Martin, Jérôme Dubois"),
+        ("cp1252", "Søren Åberg, João Muñoz, Niccolò Weiß"),
+        ("cp1250", "Jiří Dvořák, Eva Němcová"),
+        ("cp1250", "Łukasz Wąs, Michał Żak"),
+        ("cp1254", "Ayşe Çelik, Oğuz Şahin"),
+        ("cp850", "Zoë Müller, René Weiß"),
+        ("mac_roman", "Zoë Müller, René Weiß"),
+    ],
+)
+def test_names_survive_a_code_page(tmp_path: Path, encoding: str, names: str) -> None:
+    rows = [f"{name};s{n}\n" for n, name in enumerate(names.split(", "))]
+    path = tmp_path / "class.csv"
+    path.write_bytes("".join(["Name;id\n", *rows]).encode(encoding))
+
+    roster = roster_in(path)
+
+    assert ", ".join(one.row[0] for one in roster.students) == names
+    assert f"was read as {encoding}" in roster.notes[0]
+
+
+def test_an_address_with_an_apostrophe_is_an_id(tmp_path: Path) -> None:
+    assert read(tmp_path, "Email\np.o'brien+x@a.org\n", "Email") == [
+        "p.o'brien+x@a.org"
+    ]
+
+
 def test_a_workbook_keeps_the_zeros_that_it_shows(tmp_path: Path) -> None:
     book = openpyxl.Workbook()
     book.active.append(["Name", "Matrikelnummer"])
@@ -93,18 +129,23 @@ def test_a_workbook_keeps_the_zeros_that_it_shows(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "sentence"),
     [
-        ("name,mail\nada,a@x\n", "has no column id: its first line has name, mail"),
-        ("SIS User ID,ID\n00412,7\n", r"SIS User ID \(00412\), ID \(7\). Say which"),
-        ("id,name\nAda,Ada\nada,Ben\n", "has Ada in row 2 and ada in row 3: are they"),
+        ("name,mail\nada,a@x\n", "has no column of ids: its first line has name, mail"),
+        ("SIS User ID,ID\n00412,7\n", r"SIS User ID \(00412\), ID \(7\). Choose one"),
+        (
+            "id,name\nAda,Ada\nada,Ben\n",
+            "has Ada in row 2 and ada in row 3: ids that differ",
+        ),
         ("Kürzel\ns1\ns2\n", "begins with Kürzel, which may be a heading or a student"),
         (
             "id\n4.12E+05\n",
-            "row 2: '4.12E.05' is no id .* a spreadsheet has rounded it",
+            "row 2: '4.12E.05' is not a valid .* a spreadsheet has rounded it",
         ),
         ("id\n412.0\n", "it was taken for a number, and may have been 412"),
-        ("id\nZoë M\n", "row 2: 'Zoë M' is no id of a student"),
-        ("id\n", "names no student"),
-        ("", "names no student"),
+        ("id\nZoë M\n", "row 2: 'Zoë M' is not a valid student id"),
+        ("Name,Code,Role\nA,a1,Student\nB,b1,Student\n", "has Name, Code, Role"),
+        ("ID,E-Mail-Adresse\nTeilnehmer/in71,a@x\n", "has no column of ids"),
+        ("id\n", "lists no student"),
+        ("", "lists no student"),
     ],
 )
 def test_what_could_be_read_in_two_ways_is_asked(
@@ -134,8 +175,7 @@ def test_rows_of_a_platforms_own_are_no_students_and_are_told(tmp_path: Path) ->
 
     assert roster.ids == ["00413"]
     assert [one.partition(": ")[2] for one in roster.notes] == [
-        "row 2 has no SIS User ID, and is no student: Points Possible 100",
-        "row 4 is the platform's own, and is no student: Student, Test 99",
+        "skipped row 4, since it is the platform's test student: Student, Test 99",
     ]
 
 
@@ -151,5 +191,5 @@ def test_a_text_is_the_same_in_each_encoding_that_names_itself(
 def test_a_secret_is_never_guessed(tmp_path: Path) -> None:
     (tmp_path / "secret").write_bytes("Wörter".encode("cp1252"))
 
-    with pytest.raises(LabError, match="code page that it does not name"):
+    with pytest.raises(LabError, match="does not name its encoding"):
         text_of(tmp_path / "secret")

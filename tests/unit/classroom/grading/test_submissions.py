@@ -1,4 +1,4 @@
-"""Whose work a file is: the roster decides, then the folder, its name never."""
+"""Identity comes from what the platform or the teacher wrote, matched exactly."""
 
 from __future__ import annotations
 
@@ -96,23 +96,6 @@ def test_two_who_call_their_files_alike_each_keep_their_work(tmp_path: Path) -> 
     assert students(place) == ["ada", "ben"]
 
 
-@pytest.mark.parametrize("roster", ["", "id\nmallory\nzoe\n"])
-def test_a_name_that_disagrees_with_its_folder_is_a_line(
-    tmp_path: Path, roster: str
-) -> None:
-    place = handed_in(tmp_path, "mallory/lab0_wire_zoe.ipynb", "zoe/lab0_wire.ipynb")
-    known = register(tmp_path, roster) if roster else None
-
-    works, remarks = found([place], SLUGS, known)
-
-    assert {one.path.parent.name: one.student for one in works} == {
-        "mallory": "mallory", "zoe": "zoe",
-    }  # fmt: skip
-    assert [one.sentence for one in remarks] == [
-        "its name says zoe; it is mallory's, by its place"
-    ]
-
-
 def test_folders_named_one_by_one_are_those_of_the_folder_around_them(
     tmp_path: Path,
 ) -> None:
@@ -131,7 +114,7 @@ def test_a_folder_inside_two_students_is_a_question_until_the_roster_answers(
     works, remarks = found([place], SLUGS)
 
     assert works == []
-    assert [one.sentence.partition("?")[0] for one in remarks] == ["whose is it"] * 2
+    assert [one.sentence[:10] for one in remarks] == ["unassigned"] * 2
     assert students(place, register(tmp_path, "ada\nben\n")) == ["ada", "ben"]
 
 
@@ -165,14 +148,76 @@ def test_a_download_of_moodle_is_taken_as_it_comes(tmp_path: Path, form: str) ->
     names = [form.format(f"{one}_assignsubmission") for one in people]
     place = handed_in(tmp_path, *names)
 
-    works, remarks = found([place], SLUGS, register(tmp_path, MOODLE_CLASS))
+    without_numbers = MOODLE_CLASS.replace("Participant 7", "x")
+
+    works, remarks = found([place], SLUGS, register(tmp_path, without_numbers))
 
     assert [one.student for one in works] == ["00412"]
-    assert "may mean 00413 or 00414: say which one in a table" in remarks[0].sentence
-    told = register(
-        tmp_path, MOODLE_CLASS, names=f"file;id\n{names[1].partition('/')[0]};00413\n"
-    )
-    assert students(place, told) == ["00412", "00413"]
+    assert "may be 00413 or 00414; add to --names: " in remarks[0].sentence
+    line = remarks[0].sentence.partition("--names: ")[2].replace("ID", "00413")
+    listed = register(tmp_path, without_numbers, names=line)
+    assert students(place, listed) == ["00412", "00413"]
+    assert len(students(place, register(tmp_path, MOODLE_CLASS))) == 3
+
+
+LOGINS = (
+    "First name,Last name,Username,Group\nAnna,Novak,anna,Team A\n"
+    "Carl,Smith,csmith23,\nBob,Jones,bob_j,Team A\nJörg,Weiß,jw,\n"
+)
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        ("Anna Berg_701_assignsubmission_file/", []),
+        ("Team B_23_assignsubmission_file/", []),
+        ("Team A_23_assignsubmission_file/", ["anna", "bob_j"]),
+        ("Novak, Anna_9_assignsubmission_file/", ["anna"]),
+        ("berganna_701_5_", []),
+        ("novakanna_701_5_", ["anna"]),
+        ("Lab_one_bob_j_attempt_2026-11-05-10-22-33_", ["bob_j"]),
+        ("Lab 1_Team A_attempt_2026-11-05-10-22-33_", ["anna", "bob_j"]),
+        ("20-55 - anna Anna Novak - Nov 5, 2026 122 AM/", ["anna"]),
+        ("20-55 - Anna Berg - Nov 5, 2026 122 AM - ", []),
+        ("Lab 1/Abgaben/Jones_Bob_bob_j_77/", ["bob_j"]),
+        ("Lab 1/Abgaben/Berg_Anna_x_anna_77/", []),
+        ("Lab 1/Abgaben/Team 5/Weiss_Joerg_jw_78/", ["jw"]),
+        ("section 2/anna/bob_j/", ["anna"]),
+        ("Anna Novak/", ["anna"]),
+        ("anna berg/", []),
+        ("anna_berg_", []),
+    ],
+)
+def test_a_label_matches_exactly_or_is_unassigned(
+    tmp_path: Path, name: str, expected: list[str]
+) -> None:
+    place = handed_in(tmp_path, name + NOTEBOOK)
+
+    works, remarks = found([place], SLUGS, register(tmp_path, LOGINS))
+
+    assert [one.student for one in works] == expected
+    assert [one.sentence[:10] for one in remarks] == ["unassigned"] * (not expected)
+
+
+def test_a_namesake_who_is_not_on_the_roster_replaces_no_work(tmp_path: Path) -> None:
+    names = [f"Anna Novak_{n}_assignsubmission_file/{NOTEBOOK}" for n in (701, 702)]
+
+    assert students(handed_in(tmp_path, *names), register(tmp_path, LOGINS)) == []
+
+
+def test_a_stranger_cannot_name_a_student_in_a_subfolder(tmp_path: Path) -> None:
+    place = handed_in(tmp_path, f"jw/{NOTEBOOK}", f"eve/anna/{NOTEBOOK}")
+
+    assert students(place, register(tmp_path, LOGINS)) == ["jw"]
+
+
+def test_a_file_named_on_the_command_line_keeps_its_folders_student(
+    tmp_path: Path,
+) -> None:
+    name = "Anna Novak_1_assignsubmission_file/Carl Smith_2_assignsubmission_file_"
+    path = handed_in(tmp_path, name + NOTEBOOK) / (name + NOTEBOOK)
+
+    assert students(path, register(tmp_path, LOGINS)) == ["anna"]
 
 
 def test_a_download_of_blackboard_is_taken_as_it_comes(tmp_path: Path) -> None:
@@ -195,7 +240,7 @@ def test_a_download_of_blackboard_is_taken_as_it_comes(tmp_path: Path) -> None:
         "ben": "2026-11-06-10-22-33_homework.ipynb"[-30:],
     }
     assert len(remarks) == 1
-    assert remarks[0].sentence.startswith("not the latest; ")
+    assert remarks[0].sentence.startswith("superseded; ")
 
 
 def test_one_archive_of_all_is_opened_and_so_is_a_students_own(tmp_path: Path) -> None:
@@ -219,7 +264,7 @@ def test_an_archive_that_is_none_gets_a_line(tmp_path: Path) -> None:
     works, remarks = found([place], SLUGS, None, tmp_path / "unpacked")
 
     assert works == []
-    assert remarks[0].sentence.startswith("it is an archive that cannot be read")
+    assert remarks[0].sentence.startswith("it cannot be read: File is not a zip")
 
 
 @pytest.mark.parametrize(
@@ -227,8 +272,8 @@ def test_an_archive_that_is_none_gets_a_line(tmp_path: Path) -> None:
     [
         ("lab0_wire.ipynb", "lab0_wire-Copy1.ipynb", 0, "a copy"),
         ("lab0_wire.ipynb", "lab0_wire (2).ipynb", 0, "a copy"),
-        ("lab0_wire.ipynb", "lab0_wire-1.ipynb", 1, "not the latest"),
-        ("lab0_wire_a.ipynb", "lab0_wire_b.ipynb", 0, "handed in twice"),
+        ("lab0_wire.ipynb", "lab0_wire-1.ipynb", 1, "superseded"),
+        ("lab0_wire_a.ipynb", "lab0_wire_b.ipynb", 0, "submitted twice"),
     ],
 )
 def test_of_several_files_one_counts_and_the_others_are_told(
@@ -239,9 +284,11 @@ def test_of_several_files_one_counts_and_the_others_are_told(
     works, remarks = found([place], SLUGS)
 
     assert [one.path.name for one in works] == [(first, second)[counts]]
-    assert remarks[0].sentence == f"{how}; {works[0].path} counts"
+    assert remarks[0].sentence == f"{how}; {works[0].path} counts for ada"
 
 
 def test_a_table_of_names_has_only_ids_of_the_roster(tmp_path: Path) -> None:
-    with pytest.raises(LabError, match="'Ada L' has the id 'eve', which is on no rost"):
+    with pytest.raises(
+        LabError, match="'eve', given for 'Ada L', is not on the roster"
+    ):
         register(tmp_path, "ada\nben\n", names="Ada L,eve\n")

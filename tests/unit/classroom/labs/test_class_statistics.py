@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from p2pkit.classroom import class_statistics as statistics
-from p2pkit.classroom.grading.grader import CaseResult, CheckResult, Result
-from p2pkit.classroom.grading.reports import grades_json
+from p2pkit.classroom.grading.results import CaseResult, CheckResult, Result
+from p2pkit.classroom.grading.spreadsheets import grades_json
 from p2pkit.classroom.lab_files.similarity import similar
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.labs.lab import GENERIC

@@ -1,0 +1,104 @@
+"""The similarity report: pairs of submissions that share code, side by side."""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Iterator, Mapping, Sequence
+from html import escape
+from typing import Any
+
+from p2pkit.classroom.grading import notebooks
+from p2pkit.classroom.grading.downloads import Remark
+from p2pkit.classroom.grading.notebooks import Submission, Unreadable
+from p2pkit.classroom.grading.restoring import restored
+from p2pkit.classroom.lab_files.similarity import Pair, shared_lines, similar
+
+MAX_SHOWN = 100
+"""Pairs that are shown side by side; the table lists all."""
+
+STYLE = """
+body { font: 16px/1.5 sans-serif; margin: 2em } p { max-width: 52em }
+table { border-collapse: collapse } td, th { border: 1px solid; padding: 2px 8px }
+.pair { display: grid; grid-template-columns: 1fr 1fr; gap: 1em }
+.pair > div { min-width: 0 } mark { display: block; background: #fde725 }
+pre { font-size: 13px; white-space: pre-wrap; overflow-wrap: anywhere }
+"""
+
+
+def compare(
+    submissions: Sequence[Submission], given: Any, least: float, remarks: list[Remark]
+) -> tuple[list[Pair], str]:
+    """Return the similar pairs among the submissions of one lab, and their page.
+
+    `given` is the released notebook, whose code does not count. Partners are not
+    compared with each other. Unreadable files are added to `remarks`.
+    """
+    slug, sources, teams = submissions[0].slug, dict[str, str](), dict[str, set[str]]()
+    for path in dict.fromkeys(one.path for one in submissions):
+        authors = [one for one in submissions if one.path == path]
+        name = " + ".join(one.student for one in authors)
+        teams[name] = {member for one in authors for member in one.team}
+        try:
+            sources[name] = _code(
+                notebooks.notebook(notebooks.content(path)), given, slug
+            )
+        except Unreadable as error:
+            remarks.append(Remark(path, f"not compared: {error}"))
+    stub = _code(given, given, slug)
+    normal = {name: _normalized(text) for name, text in sources.items()}
+    pairs = similar(normal, _normalized(stub), least)
+    pairs = [one for one in pairs if not teams[one.one] & teams[one.other]]
+    return pairs, "\n".join(_page(slug, pairs, normal, _normalized(stub), sources))
+
+
+def _code(notebook: Any, given: Any, slug: str) -> str:
+    """Return the code that the grader would run, helper cells included."""
+    cells = restored(notebook, given, slug).code.cells
+    return "\n\n".join(one.source.strip("\n") for one in cells) + "\n"
+
+
+def _normalized(source: str) -> str:
+    """Return code in one layout, so that reformatting hides nothing."""
+    try:
+        return ast.unparse(ast.parse(source))
+    except (SyntaxError, RecursionError, ValueError):
+        return source
+
+
+def _page(
+    slug: str,
+    pairs: Sequence[Pair],
+    normal: Mapping[str, str],
+    stub: str,
+    sources: Mapping[str, str],
+) -> Iterator[str]:
+    yield '<!DOCTYPE html><html lang="en"><head><meta charset="utf-8">'
+    yield f"<title>Similarity in {slug}</title><style>{STYLE}</style></head><body>"
+    yield f"<h1>Similarity in {slug}</h1>"
+    yield (
+        f"<p>Submissions compared: {len(sources)}. Similar pairs: {len(pairs)}. The "
+        "share is the part of the shorter submission's own code that both contain, "
+        "ignoring names, comments, layout, the starter code and what most of the class "
+        "wrote. A high share is a reason to read both, not proof of copying.</p>"
+    )
+    yield "<table><tr><th>student</th><th>student</th><th>share</th></tr>"
+    for number, pair in enumerate(pairs):
+        share = f"{pair.share:.0%}"
+        share = f'<a href="#p{number}">{share}</a>' if number < MAX_SHOWN else share
+        names = f"<td>{escape(pair.one)}</td><td>{escape(pair.other)}</td>"
+        yield f"<tr>{names}<td>{share}</td></tr>"
+    yield "</table>"
+    for number, pair in enumerate(pairs[:MAX_SHOWN]):
+        title = escape(f"{pair.one} and {pair.other}: {pair.share:.0%}")
+        yield f'<h2 id="p{number}">{title}</h2><div class="pair">'
+        for name, other in ((pair.one, pair.other), (pair.other, pair.one)):
+            shared = shared_lines(normal[name], normal[other], stub)
+            text = "".join(
+                f"<mark>{escape(line)}</mark>" if at in shared else f"{escape(line)}\n"
+                for at, line in enumerate(normal[name].split("\n"), start=1)
+            )
+            yield f"<div><h3>{escape(name)}</h3><pre>{text}</pre>"
+            yield "<details><summary>As submitted, with comments</summary>"
+            yield f"<pre>{escape(sources[name])}</pre></details></div>"
+        yield "</div>"
+    yield "</body></html>\n"

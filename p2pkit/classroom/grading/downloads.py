@@ -1,0 +1,147 @@
+"""List the files of a download, and unpack its archives."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import zipfile
+import zlib
+from collections.abc import Iterator
+from contextlib import suppress
+from hashlib import sha256
+from pathlib import Path
+from typing import NamedTuple
+
+from p2pkit.classroom.grading.notebooks import MAX_BYTES, oddity
+from p2pkit.classroom.grading.platforms import METADATA
+
+NOTEBOOK = re.compile(r"(?P<stem>.+)\.ipynb(\.txt|\.json)?", re.IGNORECASE | re.DOTALL)
+"""A notebook's name; some browsers append an extension of their own."""
+
+MAX_FILES = 50_000
+"""In one archive; a class of a thousand with ten files each has a fifth of that."""
+
+MAX_CLASS_BYTES, MAX_STUDENT_BYTES = 16 << 30, 4 * MAX_BYTES
+"""Unpacked size of the notebooks and archives in a class's archive, and a student's."""
+
+UTF8_NAMES = 0x800
+"""The zip flag for names in UTF-8, which many programs use without setting it."""
+
+BROKEN = (OSError, RuntimeError, ValueError, EOFError, zipfile.BadZipFile, zlib.error)
+
+
+class Remark(NamedTuple):
+    """A line for the teacher about a file, whether it was graded or not."""
+
+    path: Path
+    sentence: str
+
+
+class Files:
+    """Reads folders and archives alike, and records what it cannot read.
+
+    `unpack_into` is the folder for the contents of archives; without it they are
+    reported and stay closed.
+    """
+
+    def __init__(self, unpack_into: Path | None) -> None:
+        self.unpack_into = unpack_into
+        self.remarks: list[Remark] = []
+        self._listed: dict[Path, list[Path]] = {}
+
+    def entries(self, path: Path, max_bytes: int = MAX_CLASS_BYTES) -> list[Path]:
+        """Return what is in a folder or an archive, without hidden files."""
+        if path not in self._listed:
+            self._listed[path] = []
+            try:
+                folder = self._unpacked(path, max_bytes) if is_archive(path) else path
+                self._listed[path] = sorted(
+                    one for one in folder.iterdir()
+                    if not _is_hidden(one) and not self._is_output(one)
+                )  # fmt: skip
+            except BROKEN as error:
+                why = getattr(error, "strerror", None) or error
+                self.remarks.append(Remark(path, f"it cannot be read: {why}"))
+        return self._listed[path]
+
+    def below(self, path: Path) -> Iterator[Path]:
+        """Yield the files of one submission; archives within archives stay closed."""
+        todo = [(path, True)]
+        while todo:
+            one, may_unpack = todo.pop()
+            if is_folder(one) or (may_unpack and is_archive(one)):
+                inner = reversed(self.entries(one, MAX_STUDENT_BYTES))
+                todo += [(each, may_unpack and is_folder(one)) for each in inner]
+            else:
+                yield one
+
+    def _is_output(self, path: Path) -> bool:
+        into = self.unpack_into
+        if into is None:
+            return False
+        is_out = path.absolute() == into.parent.absolute()
+        return path.absolute() == into.absolute() or (
+            is_out and (path / "report.txt").is_file()
+        )
+
+    def _unpacked(self, archive: Path, max_bytes: int) -> Path:
+        if self.unpack_into is None:
+            reason = "unpack the archive first"
+            raise ValueError(reason)
+        unique = sha256(os.fsencode(archive.absolute())).hexdigest()[:12]
+        folder = self.unpack_into / f"{archive.stem[:40]}-{unique}"
+        shutil.rmtree(folder, ignore_errors=True)  # left by an earlier run
+        with zipfile.ZipFile(archive) as file:
+            members = [one for one in file.infolist() if not one.is_dir()]
+            size = sum(one.file_size for one in members if _is_wanted(one))
+            if len(members) > MAX_FILES or size > max_bytes:
+                reason = f"it holds over {MAX_FILES:,} files or {max_bytes >> 20:,} MiB"
+                raise ValueError(reason)
+            folder.mkdir(parents=True, exist_ok=True)
+            for member in members:
+                try:
+                    _extract(file, member, folder)
+                except BROKEN as error:  # one student's file must not cost the others
+                    why = getattr(error, "strerror", None) or error
+                    path = archive / member.filename.lstrip("/")
+                    self.remarks.append(Remark(path, f"it cannot be unpacked: {why}"))
+        return folder
+
+
+def is_folder(path: Path) -> bool:
+    """Return whether to look into a path: links and ``x.ipynb/`` count as files."""
+    return path.suffix != ".ipynb" and not path.is_symlink() and path.is_dir()
+
+
+def is_archive(path: Path) -> bool:
+    """Return whether a path is a regular zip file."""
+    return path.suffix.lower() == ".zip" and not oddity(path)
+
+
+def _is_hidden(path: Path) -> bool:
+    name = path.name
+    is_work = path.suffix.lower() in (".zip", ".ipynb") and not name.startswith("._")
+    return name in ("__MACOSX", "__pycache__") or (name[:1] == "." and not is_work)
+
+
+def _is_wanted(member: zipfile.ZipInfo) -> bool:
+    name = member.filename
+    is_known = name.lower().endswith((".zip", METADATA)) or NOTEBOOK.fullmatch(name)
+    return bool(is_known) and member.file_size <= MAX_STUDENT_BYTES
+
+
+def _extract(file: zipfile.ZipFile, member: zipfile.ZipInfo, folder: Path) -> None:
+    """Write one member below a folder; files that are never read stay empty."""
+    name = member.filename
+    if not member.flag_bits & UTF8_NAMES:
+        with suppress(UnicodeError):
+            name = name.encode("cp437").decode("utf-8")
+    if "/" not in name and member.create_system == 0:  # written by Windows PowerShell
+        name = name.replace("\\", "/")
+    path = folder.joinpath(*(one for one in name.split("/") if one not in ("", "..")))
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with path.open("wb") as target:
+        if _is_wanted(member):
+            with file.open(member) as source:
+                shutil.copyfileobj(source, target)

@@ -1,0 +1,206 @@
+"""Write a student's feedback page, which explains every point and leaks no hidden case.
+
+The page is one file without scripts or external resources. Everything that came from a
+submission is escaped, and pictures are embedded as images.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from html import escape
+
+from p2pkit.classroom.grading.gradebook import Grade
+from p2pkit.classroom.grading.results import CaseResult, CellNote, CheckResult, Result
+from p2pkit.classroom.grading.visible import VisibleRun
+from p2pkit.classroom.labs.check import Check
+from p2pkit.classroom.labs.lab import Lab
+from p2pkit.classroom.labs.telling import prose, told_html
+from p2pkit.harness import Chart, Exchange, Finding, Overlay, Picture, Verdict
+from p2pkit.harness.verdict import NO_ERROR
+
+STYLE = """
+body { font: 16px/1.5 sans-serif; max-width: 52em; margin: 2em auto; padding: 0 1em }
+table { border-collapse: collapse } td, th { border: 1px solid; padding: 2px 8px }
+th { text-align: left } td.number { text-align: right } img { max-width: 100% }
+pre { white-space: pre-wrap; overflow-wrap: anywhere } h2 { margin-top: 2em }
+"""
+
+MAX_NODES, MAX_LINKS, MAX_POINTS, MAX_ARROWS = 400, 4_000, 4_000, 400
+"""A larger picture is left out; a check draws smaller ones."""
+
+MAX_PICTURES, MAX_CHARS = 8, 1_000
+"""Pictures of one verdict, and letters on a chart; drawing takes its time for both."""
+
+
+def feedback_html(
+    lab: Lab,
+    result: Result,
+    visible: VisibleRun | None = None,
+    grade: Grade | None = None,
+) -> str:
+    """Return the page for a result.
+
+    `visible` is how the notebook ran from top to bottom, and `grade` adds lateness and
+    the teacher's changes and comments.
+    """
+    title = f"{lab.slug}: {result.student}"
+    body = [f"<h1>{escape(title)}</h1>", f"<p>{escape(lab.title)}</p>"]
+    body.append(f"<p><b>{escape(_total(result))}</b></p>")
+    if grade is not None:
+        body.append(_list(_steps(grade)))
+        if grade.comments:
+            body.append("<h2>Comments</h2>" + _list(grade.comments))
+    body += _graded(lab, result, visible) if result.checks else ()
+    return "\n".join(
+        [
+            '<!DOCTYPE html><html lang="en"><head><meta charset="utf-8">',
+            f"<title>{escape(title)}</title><style>{STYLE}</style></head><body>",
+            *body,
+            "</body></html>\n",
+        ]
+    )
+
+
+def summary(grade: Grade, *, checks: bool = True) -> list[str]:
+    """Return a grade in a few sentences, for a platform's comment field."""
+    lines = [_total(grade.result), *_steps(grade), *grade.comments]
+    lines += [
+        f"Check {one.id}: {one.earned:g} of {one.points:g}"
+        + (f" (failed: {'; '.join(one.failures[:3])})" if one.failures else "")
+        for one in grade.result.checks
+        if checks and one.earned < one.points
+    ]
+    return [
+        f"{one[:1].upper()}{one[1:]}{'.' * (one[-1] not in '.!?')}" for one in lines
+    ]
+
+
+def _total(result: Result) -> str:
+    if result.refused:
+        return f"Not graded: {result.refused}"
+    return f"{result.earned:g} of {result.points:g} points"
+
+
+def _steps(grade: Grade) -> list[str]:
+    entry, lines = grade.entry, list(grade.steps)
+    if lines and not entry.record.result.refused:
+        lines.insert(0, f"the checks gave {entry.record.result.earned:g} points")
+    if others := [one for one in entry.team if one != grade.result.student]:
+        lines.insert(0, f"joint work with {', '.join(others)}")
+    return lines
+
+
+def _graded(lab: Lab, result: Result, visible: VisibleRun | None) -> Iterator[str]:
+    yield _table(result.checks)
+    if result.notes:
+        yield "<h2>About your notebook</h2>" + _list(result.notes)
+    if result.cells:
+        yield "<h2>Output and errors of your cells</h2>"
+        yield from map(_cell, result.cells)
+    if visible is not None:
+        yield "<h2>Your notebook, run from top to bottom</h2>"
+        yield from _visible(visible)
+    for one in result.checks:
+        yield f'<h2 id="check-{escape(one.id)}">Check {escape(one.id)}</h2>'
+        yield from _check(lab[one.id], one)
+
+
+def _table(checks: Iterable[CheckResult]) -> str:
+    rows = [
+        f'<tr><td><a href="#check-{escape(one.id)}">{escape(one.id)}</a></td>'
+        f"<td>{prose(one.sentence)}</td><td>{escape(one.group)}</td>"
+        f'<td class="number">{one.earned:g}</td>'
+        f'<td class="number">{one.points:g}</td></tr>'
+        for one in checks
+    ]
+    head = "<tr><th>check</th><th>requirement</th>"
+    head += "<th>category</th><th>earned</th><th>of</th></tr>"
+    return f"<table>{head}{''.join(rows)}</table>"
+
+
+def _check(check: Check, result: CheckResult) -> Iterator[str]:
+    for case in result.cases:
+        if case.hidden:
+            yield _hidden(case)
+        else:
+            points = round(check.points * case.verdict.share, 2)
+            yield told_html(check, _drawable(case.verdict), points)
+    if len(result.cases) > 1:
+        yield (
+            "<p>The weaker of the visible and the hidden case counts: "
+            f"<b>{result.earned:g} of {result.points:g} points</b>.</p>"
+        )
+
+
+def _hidden(case: CaseResult) -> str:
+    """Describe a hidden case: what held there and what did not, but not the case.
+
+    Nothing that the student's own code says of it is shown either: an error, or a value
+    that a verb returned, could tell its seed and its sizes to whoever hands in again.
+    """
+    verdict = case.verdict
+    sizes = ", ".join(sorted(case.given))
+    said = "with another seed" + (
+        f" and other values ({escape(sizes)})" if sizes else ""
+    )
+    parts = [f"<p>Hidden case, {said}: {verdict.share:.0%} passed.</p>"]
+    if verdict.stopped:
+        parts.append("<p>Your code raised an error or was stopped in this case.</p>")
+    parts += [_hidden_finding(one) for one in verdict.findings if not one.holds]
+    return "\n".join(parts)
+
+
+def _hidden_finding(one: Finding) -> str:
+    hint = "" if one.expected == NO_ERROR else one.hint  # else it is lines of theirs
+    hint = hint and f"<br><small>try: {prose(hint)}</small>"
+    return f"<p>&#10007; {prose(one.claim)}: {one.share:.0%}{hint}</p>"
+
+
+def _visible(run: VisibleRun) -> Iterator[str]:
+    yield "<p>This run does not affect your points.</p>"
+    if run.stopped:
+        yield f"<p>The run did not finish: {escape(run.stopped)}.</p>"
+        return
+    yield f"<p>{run.ran} code cells succeeded, {run.failed} failed.</p>"
+    yield _list(f"code cell {one.cell}: {one.why}" for one in run.failures)
+
+
+def _cell(note: CellNote) -> str:
+    parts = [f"<p><b>{escape(note.title)}</b> {escape(note.problem)}</p>"]
+    parts += [f"<pre>{escape(one)}</pre>" for one in (note.lines, note.printed) if one]
+    return "\n".join(parts)
+
+
+def _list(items: Iterable[str]) -> str:
+    return "<ul>" + "".join(f"<li>{escape(one)}</li>" for one in items) + "</ul>"
+
+
+def _drawable(verdict: Verdict) -> Verdict:
+    few = verdict.pictures[:MAX_PICTURES]
+    kept = tuple(one for one in few if _is_modest(one) and _draws(one))
+    return Verdict(
+        verdict.findings, verdict.seed, verdict.events, kept, verdict.stopped,
+        verdict.own_lines,
+    )  # fmt: skip
+
+
+def _is_modest(one: Picture) -> bool:
+    match one:
+        case Overlay():
+            return len(one.nodes) <= MAX_NODES and len(one.links) <= MAX_LINKS
+        case Chart():
+            words = (one.title, one.x, one.y, *(curve.name for curve in one.curves))
+            points = sum(len(curve.points) for curve in one.curves)
+            return points <= MAX_POINTS and sum(map(len, words)) <= MAX_CHARS
+        case Exchange():
+            return len(one.arrows) <= MAX_ARROWS
+
+
+def _draws(one: Picture) -> bool:
+    from p2pkit.classroom.labs.telling import svg_of
+
+    try:
+        svg_of(one)
+    except Exception:  # noqa: BLE001  # forged data, which no drawing code foresees
+        return False
+    return True

@@ -1,0 +1,214 @@
+"""Parse the file and folder names that learning platforms write into a download.
+
+A download is recognized as a whole, from all entries of its top folder. Students choose
+the end of these names and everything below them, so only the beginning is a `Label`.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from datetime import datetime
+from pathlib import Path
+from typing import Any, Literal, NamedTuple
+
+from p2pkit.classroom.grading.notebooks import Unreadable, content
+from p2pkit.classroom.lab_files.tables import plain_word
+from p2pkit.core import LabError
+from p2pkit.core.libraries import load
+
+Platform = Literal[
+    "", "moodle", "canvas", "blackboard", "brightspace", "gradescope", "ilias"
+]
+"""Empty for folders and files that a teacher has named."""
+
+METADATA = "submission_metadata.yml"
+
+FORMS: Mapping[Platform, re.Pattern[str]] = {
+    # "Ada Lovelace_7001_assignsubmission_file", a folder or the start of a file name.
+    # Moodle replaces the underscores in names; the default group has no number.
+    "moodle": re.compile(
+        r"(?P<text>(?P<name>[^_]+)(_(?P<number>\d+))?)_assignsubmission_[a-z]+"
+        r"(_(?P<own>.*))?", re.DOTALL,
+    ),
+    # "lovelaceada_LATE_98123_4567890_lab1_gossip-1.ipynb": user and attachment ids.
+    "canvas": re.compile(
+        r"(?P<text>(?P<name>(?!\d+_)[^_]*(_(?!\d+_|LATE_)[^_]*)*)(?P<late>_LATE)?"
+        r"_(?P<number>\d+))_((?P<attempt>\d+)_(?P<own>.+)|(text|link)\.html)",
+        re.DOTALL,
+    ),
+    # "Lab 1_ada_attempt_2026-11-05-10-22-33_lab1_gossip.ipynb", and a receipt ".txt".
+    "blackboard": re.compile(
+        r"(?P<text>.+?_.+?)_(attempt|[Vv]ersuch|poging|intento|tentativ[ea])"
+        r"_(?P<when>\d{4}(-\d\d){5})(_(?P<own>.*)|\.txt)?", re.DOTALL,
+    ),
+    # "20211-5512 - Ada Lovelace - Nov 5, 2026 1022 AM", a folder or a name's start.
+    "brightspace": re.compile(
+        r"(?P<text>(?P<number>\d+)-\d+ ?- (?P<name>.+?))"
+        r" ?- (?P<when>[^-]*\d{4}[^-]*?)( ?- (?P<own>.*))?", re.DOTALL,
+    ),
+    # The folder "Lovelace_Ada_alovelace_4711": last name, first name, login, user id.
+    "ilias": re.compile(r"(?P<text>(?P<name>[^_]+(_[^_]*){2,})_(?P<number>\d+))"),
+}  # fmt: skip
+
+MONTHS = [
+    "january januar janvier enero", "february februar fevrier febrero",
+    "march marz mars marzo", "april avril abril", "may mai mayo",
+    "june juni juin junio",
+    "july juli juillet julio", "august aout agosto", "september septembre septiembre",
+    "october oktober octobre octubre", "november novembre noviembre",
+    "december dezember decembre diciembre",
+]  # fmt: skip
+"""In English, German, French and Spanish, as `plain_word` gives them."""
+
+WRITTEN_OUT = re.compile(
+    r"(?:(?P<day>\d\d?)\.? (?:de )?(?P<month>[^\W\d]+)\.?,? (?:de )?"
+    r"|(?P<month2>[^\W\d]+)\.? (?P<day2>\d\d?), )(?P<year>\d{4}),? "
+    r"(?P<hour>\d\d?):?(?P<minute>\d\d)\s?(?P<half>[AP]M)?$",
+    re.IGNORECASE,
+)
+"""``Thursday, 5 November 2026, 10:22 AM`` or ``Nov 5, 2026 1022 AM``."""
+
+
+class Label(NamedTuple):
+    """What a platform, or the teacher, wrote to identify a submission."""
+
+    platform: Platform
+    text: str  # all that identifies the submitter; the key in a table of names
+    name: str = ""  # of a person or a group
+    number: str = ""  # the platform's own, for the user or the submission
+    logins: tuple[str, ...] = ()  # possible readings of a login, the longest first
+    people: tuple[tuple[str, str], ...] = ()  # Gradescope's submitters: id and e-mail
+    when: str = ""  # the time of submission, as the platform wrote it
+    is_late: bool = False
+    attempt: str = ""  # Canvas's attachment id, which grows with time
+    entry: str = ""  # the whole name of the file or folder
+    own: str = ""  # the part of that name that the student chose
+
+
+def labels_of(
+    entries: Sequence[Path], only: Platform = "", *, ilias: bool = False
+) -> dict[Path, Label]:
+    """Return the labels of those entries of one folder that a platform has named.
+
+    The platform that explains the most entries wins. A student's file name can imitate
+    another platform's form, but only after the real label: so on a tie the label that
+    ends first wins. ILIAS's form is too common to count unless `ilias` allows it.
+    """
+    if entries and only in ("", "gradescope"):
+        metadata = entries[0].parent / METADATA
+        if metadata.is_file():
+            return dict(_gradescope(metadata, entries))
+    found: dict[Path, Label] = {}
+    forms = {
+        platform: form for platform, form in FORMS.items()
+        if platform == only or (not only and (platform != "ilias" or ilias))
+    }  # fmt: skip
+    while forms:
+        readings = {
+            platform: {
+                path: match for path in entries
+                if path not in found and _fits(platform, path)
+                and (match := form.fullmatch(path.name))
+            }
+            for platform, form in forms.items()
+        }  # fmt: skip
+        best = max(readings, key=lambda one: _rank(readings[one]))
+        found |= _labeled(best, readings[best])
+        del forms[best]
+    return found
+
+
+def moment(text: str) -> datetime | None:
+    """Return the time in a platform's text; None if its form is unknown or ambiguous.
+
+    Examples
+    --------
+    >>> for text in ("Dienstag, 2. Mai 2023, 14:03", "Nov 5, 2026 120 AM", "1/2/26"):
+    ...     print(moment(text))
+    2023-05-02 14:03:00
+    2026-11-05 01:20:00
+    None
+    """
+    with suppress(ValueError):
+        if re.fullmatch(r"\d{4}(-\d\d){5}", text):
+            return datetime.strptime(text, "%Y-%m-%d-%H-%M-%S")
+        if re.match(r"\d{4}-\d\d-\d\d[ T]\d", text):
+            return datetime.fromisoformat(re.sub(r" (?=[Z+-])", "", text))
+        if match := WRITTEN_OUT.search(text):
+            word = plain_word(match["month"] or match["month2"])
+            (month,) = [
+                number for number, names in enumerate(MONTHS, start=1)
+                if any(one.startswith(word) for one in names.split())
+            ]  # fmt: skip
+            hour = int(match["hour"])
+            if match["half"]:
+                hour = hour % 12 + 12 * (match["half"].upper() == "PM")
+            day = int(match["day"] or match["day2"])
+            return datetime(int(match["year"]), month, day, hour, int(match["minute"]))
+    return None
+
+
+def _fits(platform: Platform, path: Path) -> bool:
+    if platform == "ilias":
+        return path.is_dir()
+    # A teacher may have unpacked a student's zip into a folder of the same name.
+    return platform != "canvas" or not path.is_dir() or not path.name[-1:].isdigit()
+
+
+def _rank(matches: Mapping[Path, re.Match[str]]) -> tuple[int, int]:
+    return len(matches), -sum(one.end("text") for one in matches.values())
+
+
+def _labeled(
+    platform: Platform, matches: Mapping[Path, re.Match[str]]
+) -> dict[Path, Label]:
+    found = {}
+    # The title of a Blackboard assignment is what all names begin with.
+    texts = [one["text"] for one in matches.values()]
+    shared = len(os.path.commonprefix(texts))  # noqa: RUF071  # not paths
+    for path, match in matches.items():
+        part = match.groupdict("")
+        text, name = part["text"], part.get("name", "")
+        logins: list[str] = []
+        if platform == "blackboard":
+            cuts = [at + 1 for at, sign in enumerate(text) if sign == "_"]
+            logins = [text[at:] for at in cuts if at <= max(shared, cuts[0])]
+        elif platform == "canvas":
+            text = f"{name}_{part['number']}"
+        found[path] = Label(
+            platform, text, name, part.get("number", ""), tuple(logins),
+            when=part.get("when", ""), is_late=bool(part.get("late")),
+            attempt=part.get("attempt", ""), entry=path.name, own=part.get("own", ""),
+        )  # fmt: skip
+    return found
+
+
+def _gradescope(path: Path, entries: Sequence[Path]) -> Iterator[tuple[Path, Label]]:
+    yaml = load("yaml", "notebook")
+    try:
+        # Every value stays a string, so an id keeps its leading zeros.
+        data: Any = yaml.load(
+            content(path), getattr(yaml, "CBaseLoader", yaml.BaseLoader)
+        )
+        for entry in entries:
+            if entry.name in data:
+                submitters = data[entry.name][":submitters"]
+                yield entry, Label(
+                    "gradescope", entry.name,
+                    " and ".join(one.get(":name", "") for one in submitters),
+                    entry.name.removeprefix("submission_"),
+                    people=tuple(
+                        (str(one.get(":sid", "")), str(one.get(":email", "")))
+                        for one in submitters
+                    ),
+                    when=str(data[entry.name].get(":created_at", "")), entry=entry.name,
+                )  # fmt: skip
+    except (yaml.YAMLError, Unreadable, KeyError, TypeError, AttributeError) as error:
+        reason = (
+            f"cannot read Gradescope's {path} ({type(error).__name__}: {error}): "
+            "export the submissions again"
+        )
+        raise LabError(reason) from error

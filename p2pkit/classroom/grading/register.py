@@ -1,0 +1,311 @@
+"""Match a submission's label to the students of a roster, exactly or not at all."""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+
+from p2pkit.classroom.grading.platforms import Label
+from p2pkit.classroom.lab_files.rosters import (
+    MAILS,
+    NAMED_ID,
+    NAMED_OTHERWISE,
+    STUDENT,
+    Roster,
+    Student,
+    participant_in,
+)
+from p2pkit.classroom.lab_files.tables import (
+    LATIN_PAGES,
+    plain_word,
+    plain_words,
+    tables_in,
+)
+from p2pkit.core import LabError
+
+FULL_NAMES = plain_words(
+    """
+    name names fullname student students studentname vollstandigername nomcomplet
+    nombrecompleto nomecompleto naam
+    """
+)
+GIVEN_NAMES = plain_words(
+    "firstname givenname vorname prenom nombre nome voornaam imie"
+)
+FAMILY_NAMES = plain_words(
+    """
+    lastname surname familyname nachname familienname nom nomdefamille apellido
+    apellidos cognome achternaam nazwisko
+    """
+)
+GROUPS = plain_words("group groups groupname team gruppe gruppen groupe grupo groep")
+SUBMITTED = plain_words("lastmodifiedsubmission zuletztgeandertabgabe")
+
+GROUP_NAME = re.compile(r"\b(team|group|pair|gruppe|groupe|grupo|groep)(\b|\d)", re.I)
+
+UMLAUTS = str.maketrans({"ä": "ae", "ö": "oe", "ü": "ue"})
+
+Names = Mapping[str, tuple[str, ...]]
+"""The students that a teacher has assigned to a label, by `key_of` the label."""
+
+
+class Unassigned(LabError):
+    """A label does not identify students for certain; the message says why."""
+
+
+class Register:
+    """The students of a class, by everything that a platform may call them.
+
+    Parameters
+    ----------
+    roster
+        The class. Without one, ids are taken from the labels.
+    names
+        The teacher's own assignments, from `names_in`; they come first.
+    sheets
+        By lab, another table of the same class, such as Moodle's worksheet.
+    """
+
+    def __init__(
+        self,
+        roster: Roster | None = None,
+        names: Names | None = None,
+        sheets: Mapping[str, Roster] | None = None,
+    ) -> None:
+        self.roster, self._names = roster, names or {}
+        self._index: dict[tuple[str, str], set[str]] = defaultdict(set)
+        self._sheets = sheets or {}
+        for table in [roster, *self._sheets.values()] if roster else ():
+            for one in table.students:
+                for key in self._keys(table, one):
+                    self._index[key].add(one.id)
+        self._kinds = {kind for kind, _ in self._index}
+
+    def students(self, label: Label, others: Sequence[Label] = ()) -> list[str]:
+        """Return the students that a label names: one, or the members of a group.
+
+        `others` are the labels of the same download. Raises `Unassigned`.
+        """
+        if listed := self.listed(label):
+            return list(listed)
+        if self.roster is None:
+            return _made_up(label)
+        if label.platform == "gradescope" and label.people:
+            return [
+                _one(self._by("login", sid) | self._by("login", mail), sid or mail)
+                for sid, mail in label.people
+            ]
+        name = label.logins[-1] if label.logins else label.name
+        found = self._found(label, others)
+        is_uncertain = not found or (
+            label.platform == "moodle" and not self._named(name)
+        )
+        has_groups = label.platform in ("moodle", "blackboard", "brightspace")
+        if has_groups and is_uncertain and (group := self._by("group", name)):
+            return sorted(group)
+        return [_one(found, name or label.text)]
+
+    def knows(self, label: Label) -> bool:
+        """Return whether the roster or the table of names has anyone for a label."""
+        is_listed = self.listed(label._replace(name=""))
+        return bool(is_listed or self._found(label, ()))
+
+    def listed(self, label: Label) -> tuple[str, ...]:
+        """Return the students that the table of names has for a label."""
+        entry = label.entry
+        texts = (entry, entry.removesuffix(".ipynb"), label.text, label.name)
+        found = (self._names.get(key_of(text)) for text in texts)
+        return next(filter(None, found), ())
+
+    def time_of(self, label: Label, students: Sequence[str], slug: str) -> str:
+        """Return the time of a Moodle submission, if we have this lab's worksheet."""
+        table = self._sheets.get(slug, self.roster)
+        if label.platform != "moodle" or table is None:
+            return ""
+        for one in table.students:
+            is_same = participant_in(table, one) == label.number
+            is_group = key_of(table.cell(one, GROUPS)) == key_of(label.name)
+            if one.id in students and (is_same or is_group):
+                return table.cell(one, SUBMITTED)
+        return ""
+
+    def _found(self, label: Label, others: Sequence[Label]) -> set[str]:
+        name = label.name
+        match label.platform:
+            case "moodle":
+                if GROUP_NAME.search(name) and not self._named(name):
+                    return set()  # the number is the group's, not a participant's
+                # Numbers differ between assignments; another's worksheet has none.
+                if any(self._by("moodle", one.number) for one in (label, *others)):
+                    return self._by("moodle", label.number)
+                return self._named(name)
+            case "canvas":
+                if "canvas" in self._kinds:
+                    return self._by("canvas", label.number)
+                named = self._by("squeezed", plain_word(name))
+                numbered = self._by("id", label.number)
+                return (
+                    (named & numbered or named) if "name" in self._kinds else numbered
+                )
+            case "blackboard":
+                readings = (self._by("login", one) for one in label.logins)
+                return next(filter(None, readings), set())
+            case "brightspace":  # a site may put the login before the name
+                login, _, rest = name.partition(" ")
+                return self._by("login", login) & self._named(rest) or self._named(name)
+            case "ilias":
+                words = name.split("_")
+                if len(words) == 3 and (found := self._by("login", words[2])):
+                    return found
+                return set[str]().union(*(
+                    self._by("login", "_".join(words[at:]))
+                    & self._named(" ".join(words[:at]))
+                    for at in range(2, len(words))
+                ))  # fmt: skip
+        text = label.text
+        return self._by("id", text) or self._by("login", text) or self._named(text)
+
+    def _by(self, kind: str, text: str) -> set[str]:
+        return set(self._index.get((kind, key_of(text)), ())) if text else set()
+
+    def _named(self, name: str) -> set[str]:
+        return self._by("name", " ".join(sorted(_words(name))))
+
+    def _keys(self, table: Roster, one: Student) -> Iterator[tuple[str, str]]:
+        yield from (("id", key_of(one.id)), ("login", key_of(one.id)))
+        cells = dict(zip(map(plain_word, table.headings), one.row, strict=False))
+        for heading, cell in cells.items():
+            if heading in ("canvasid", "canvasuserid") or (
+                heading == "id" and table.is_canvas
+            ):
+                yield "canvas", cell
+            elif heading in NAMED_ID | MAILS and cell:
+                yield "login", key_of(cell.removeprefix("#"))
+            elif heading in GROUPS and cell:
+                yield "group", key_of(cell)
+        if number := participant_in(table, one):
+            yield "moodle", number
+        for name in _spellings(full_name(table, one), table.encoding):
+            words = _words(name)
+            yield "name", " ".join(sorted(words))
+            for at in range(len(words)):  # Canvas writes "lastfirst"
+                yield "squeezed", "".join(words[at:] + words[:at])
+
+
+def full_name(table: Roster, one: Student) -> str:
+    """Return a student's name as the roster has it; empty if it has none."""
+    given, family = table.cell(one, GIVEN_NAMES), table.cell(one, FAMILY_NAMES)
+    whole = table.cell(one, FULL_NAMES)
+    if given and family:
+        return f"{given} {family}"
+    # Beside a column of given names, "Name" holds the family name or the full name.
+    return whole if given in whole else f"{given} {whole}".strip()
+
+
+def key_of(text: str) -> str:
+    """Return a text without differences of case, spacing and Unicode composition."""
+    return " ".join(unicodedata.normalize("NFC", text).casefold().split())
+
+
+def names_in(path: Path, roster: Roster | None = None) -> Names:
+    """Read a table of names: in each row a label, then the id of each of its students.
+
+    Raises `LabError` if a row has no id, an id is invalid or not on the roster, or two
+    rows disagree.
+    """
+    ids = {one.casefold(): one for one in roster.ids} if roster else {}
+
+    def is_id(cell: str) -> bool:
+        return cell.casefold() in ids if roster else bool(STUDENT.fullmatch(cell))
+
+    def score(rows: list[list[str]]) -> tuple[int, int]:
+        seconds = [row[1] for row in rows if len(row) > 1 and row[1]]
+        return sum(map(is_id, seconds)), len(seconds)
+
+    rows = max(tables_in(path), key=score, default=[])
+    headers = [
+        number for number, row in enumerate(rows, start=1)
+        if len(row) > 1 and plain_word(row[1]) in NAMED_ID | NAMED_OTHERWISE
+        and row[1].casefold() not in ids
+    ]  # fmt: skip
+    found: dict[str, tuple[str, ...]] = {}
+    for number, row in enumerate(rows, start=1):
+        if number in headers or not any(row) or row[0].startswith("#"):
+            continue
+        students = [one for one in row[1:] if one]
+        if headers and number < headers[0] and not any(map(is_id, students)):
+            continue  # a title
+        if headers:  # other columns are the teacher's notes
+            columns = zip(rows[headers[0] - 1][1:], row[1:], strict=False)
+            students = [
+                cell for heading, cell in columns
+                if cell and (is_id(cell) or cell == row[1] or not heading)
+                and plain_word(heading) not in ("note", "notes", "comment")
+            ]  # fmt: skip
+        where = f"{path}, row {number}"
+        if not students:
+            reason = (
+                f"{where}: {row[0]!r} has no id; write the name, a comma and the id"
+            )
+            raise LabError(reason)
+        for one in students:
+            if not is_id(one):
+                problem = "not on the roster" if roster else "not a valid id"
+                reason = f"{where}: {one!r}, given for {row[0]!r}, is {problem}"
+                raise LabError(reason)
+        assigned = tuple(ids.get(one.casefold(), one) for one in students)
+        if found.setdefault(key_of(row[0]), assigned) != assigned:
+            reason = f"{where}: {row[0]!r} has another id in an earlier row; remove one"
+            raise LabError(reason)
+    found.pop("", None)
+    return found
+
+
+def _words(name: str) -> list[str]:
+    return [word for one in re.split(r"[\s,_-]+", name) if (word := plain_word(one))]
+
+
+def _spellings(name: str, encoding: str) -> set[str]:
+    """Return a name, its transliteration, and its readings in similar code pages."""
+    found = {name, name.casefold().translate(UMLAUTS)}
+    for page in LATIN_PAGES if encoding in LATIN_PAGES else ():
+        other = name.encode(encoding, "replace").decode(page, "replace")
+        if all(one.isascii() or one.isalpha() for one in other):
+            found.add(other)
+    return found - {""}
+
+
+def _one(found: set[str], name: str) -> str:
+    if len(found) == 1:
+        return found.pop()
+    reason = f"{name!r} is not on the roster"
+    if found:
+        reason = f"{name!r} may be {' or '.join(sorted(found))}"
+    raise Unassigned(reason)
+
+
+def _made_up(label: Label) -> list[str]:
+    """Return ids for a label when there is no roster.
+
+    Examples
+    --------
+    >>> _made_up(Label("moodle", "Zoë Müller_7001", "Zoë Müller", "7001"))
+    ['zoemuller_7001']
+    """
+    ids = [label.text]
+    if label.people:
+        ids = [sid or mail for sid, mail in label.people]
+    elif label.logins:
+        ids = [label.logins[-1]]
+    elif label.platform == "ilias" and label.name.count("_") == 2:
+        ids = [label.name.rpartition("_")[2]]
+    elif label.number:
+        name = plain_word(label.name)[:40]
+        ids = [f"{name}_{label.number}" if name and name.isascii() else label.number]
+    if not all(map(STUDENT.fullmatch, ids)):
+        reason = f"{label.text!r} is not a valid id, and there is no --roster"
+        raise Unassigned(reason)
+    return ids

@@ -1,0 +1,135 @@
+"""The result of grading a submission, and the journal that stores it.
+
+A result holds no durations, paths or dates: the same submission gives the same bytes.
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from p2pkit.classroom.grading.notebooks import Submission
+from p2pkit.classroom.grading.visible import VisibleRun
+from p2pkit.harness import Verdict
+
+
+class CaseResult(msgspec.Struct, frozen=True):
+    """One examination, and all that is needed to repeat it: the journal of a score."""
+
+    hidden: bool  # whether the student has not seen this case
+    seed: int  # where all its chance begins
+    given: dict[str, Any]  # its sizes and faults
+    verdict: Verdict  # what was found
+    # Calls of the student's code, and processes it ran in
+    calls: int = 0
+    processes: int = 0
+
+
+class CheckResult(msgspec.Struct, frozen=True):
+    """One check: what it is worth, what it earned, and by which examinations."""
+
+    id: str
+    sentence: str
+    group: str
+    points: float
+    earned: float
+    cases: tuple[CaseResult, ...] = ()
+
+    @property
+    def failures(self) -> list[str]:
+        """What did not hold, without values or errors that leak a hidden case."""
+        findings = (one for case in self.cases for one in case.verdict.findings)
+        found = [one.claim for one in findings if not one.holds]
+        found += [one.verdict.stopped for one in self.cases if not one.hidden]
+        return list(dict.fromkeys(filter(None, found)))
+
+
+class CellNote(msgspec.Struct, frozen=True):
+    """What came of a cell of the student's when it was run.
+
+    `cell` is its place in the notebook from 1, `problem` why it did not run to its
+    end, `lines` where, and `printed` the beginning of what it printed.
+    """
+
+    cell: int
+    title: str
+    problem: str = ""
+    lines: str = ""
+    printed: str = ""
+
+
+class Result(msgspec.Struct, frozen=True):
+    """The grade of one submission, and how it came about."""
+
+    # Whose it is, and of which lab
+    student: str
+    lab: str
+    content: str  # SHA-256 of the file
+    # What could be earned, and what was
+    points: float = 0.0
+    earned: float = 0.0
+    checks: tuple[CheckResult, ...] = ()  # in teaching order
+    cells: tuple[CellNote, ...] = ()  # of cells that printed or failed
+    # What was found about the notebook and its code, for whoever grades
+    notes: tuple[str, ...] = ()
+    refused: str = ""  # why nothing was graded; else empty
+
+
+def written(result: Result) -> bytes:
+    """Return a result as JSON, the same bytes for the same result."""
+    text = msgspec.json.encode(result, order="deterministic")
+    return msgspec.json.format(text, indent=1) + b"\n"
+
+
+read = msgspec.json.Decoder(Result).decode
+
+
+class Record(msgspec.Struct, frozen=True):
+    """One graded submission."""
+
+    # What it was graded by: content, lab, kit and policy. Another key, another grade.
+    key: str
+    result: Result  # what came of it
+    # How its notebook ran from top to bottom; information, and no part of the grade
+    visible: VisibleRun | None = None
+
+
+class Store:
+    """The folder of records of one run of grading, and of its interrupted beginnings.
+
+    `folder`: where records are.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        folder.mkdir(parents=True, exist_ok=True)
+
+    def path(self, name: str) -> Path:
+        return self.folder / f"{name}.json"
+
+    def get(self, submission: Submission, key: str) -> Record | None:
+        """Return the record of a submission; None if it must be graded (again)."""
+        try:
+            record = msgspec.json.decode(
+                self.path(submission.name).read_bytes(), type=Record
+            )
+        except (OSError, msgspec.MsgspecError):
+            return None
+        return record if record.key == key else None
+
+    def put(self, submission: Submission, record: Record) -> None:
+        """Keep a record: all of it, or nothing if we are killed meanwhile."""
+        text = msgspec.json.encode(record, order="deterministic")
+        data = msgspec.json.format(text, indent=1) + b"\n"
+        replace_file(self.path(submission.name), data)
+
+
+def replace_file(path: Path, data: bytes) -> None:
+    """Write a file atomically, so that an interruption never leaves half of it."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    draft = path.with_name(f"{path.name}.{os.getpid()}.part")
+    draft.write_bytes(data)
+    draft.replace(path)

@@ -1,0 +1,158 @@
+"""The settings of a course: ``course.toml``."""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from collections.abc import Iterable, Sequence
+from datetime import date, datetime, time, tzinfo
+from pathlib import Path
+from typing import Annotated, Any
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+import msgspec
+from msgspec import Meta, structs
+
+from p2pkit.classroom.grading.platforms import Platform
+from p2pkit.classroom.lab_files.tables import text_of
+from p2pkit.core import LabError
+
+FILE = Path("course.toml")
+"""Read from the current folder if no other file is named."""
+
+Pairs = tuple[Annotated[tuple[str, ...], Meta(min_length=2)], ...]
+
+
+class Late(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The late policy; by default lateness is reported and costs nothing."""
+
+    # Of the lab's points, for each started 24 hours
+    percent_per_day: Annotated[float, Meta(ge=0, le=100)] = 0
+    grace_minutes: Annotated[float, Meta(ge=0, le=525_600)] = 0
+    max_days: Annotated[int, Meta(ge=0)] | None = None  # later work earns nothing
+
+    @property
+    def costs(self) -> bool:
+        """Whether lateness can change a grade."""
+        return self.percent_per_day > 0 or self.max_days is not None
+
+
+class LabSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The settings of one lab."""
+
+    due: datetime | None = None
+    extensions: dict[str, datetime] = {}  # other due dates, by student
+    pairs: Pairs | None = None  # replaces the course's
+    gradebook: Path | None = None  # the platform's table for this lab; else the roster
+    grade_column: str = ""  # the column of that table that takes the points
+
+
+class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The settings of a course. Options on the command line come first."""
+
+    course: Path = Path("labs")
+    out: Path = Path("grades")
+    roster: Path | None = None
+    column: str = ""
+    names: Path | None = None
+    overrides: Path | None = None
+    secret_file: Path | None = None
+    personal: bool = False
+    platform: Platform = ""
+    timezone: str = ""  # of due dates and platforms' times; else the computer's
+    pairs: Pairs = ()
+    late: Late = Late()
+    labs: dict[str, LabSettings] = {}
+
+    @property
+    def zone(self) -> tzinfo | None:
+        return ZoneInfo(self.timezone) if self.timezone else None
+
+    def lab(self, slug: str) -> LabSettings:
+        """Return the settings of a lab, with the course's pairs if it has none."""
+        lab = self.labs.get(slug, LabSettings())
+        return lab if lab.pairs is not None else structs.replace(lab, pairs=self.pairs)
+
+    def due(self, slug: str, students: Iterable[str]) -> datetime | None:
+        """Return when a lab is due for a student, or for a team: its latest date."""
+        lab = self.lab(slug)
+        dates = [lab.extensions.get(one, lab.due) for one in students]
+        return max((self.local(one) for one in dates if one), default=None)
+
+    def local(self, when: datetime) -> datetime:
+        """Return a time in the course's time zone, which a naive time is in already."""
+        if when.tzinfo is None:
+            when = when.replace(tzinfo=self.zone)
+        return when.astimezone(self.zone)
+
+    def overridden(self, **options: Any) -> Settings:
+        """Return the settings with those command-line options that were given."""
+        return structs.replace(self, **{k: v for k, v in options.items() if v})
+
+    def validate(self, slugs: Sequence[str], students: Sequence[str] | None) -> None:
+        """Raise `LabError` for an unknown lab or student, or a student in two pairs."""
+        for slug in self.labs:
+            if slug not in slugs:
+                reason = (
+                    f"the settings have [labs.{slug}], but the labs of {self.course} "
+                    f"are {', '.join(slugs)}"
+                )
+                raise LabError(reason)
+        for slug in slugs:
+            lab = self.lab(slug)
+            paired = [one for pair in lab.pairs or () for one in pair]
+            for one in [*paired, *lab.extensions]:
+                if students is not None and one not in students:
+                    reason = f"the settings name {one!r}, who is not on the roster"
+                    raise LabError(reason)
+                if paired.count(one) > 1:
+                    reason = f"the settings put {one!r} in several pairs for {slug}"
+                    raise LabError(reason)
+
+
+def settings_in(path: Path | None = None) -> Settings:
+    """Read a settings file, or ``course.toml`` if there is one; else return defaults.
+
+    Paths in the file are relative to it. Raises `LabError` if the file is invalid.
+    """
+    if path is None and not FILE.is_file():
+        return Settings()
+    path = path or FILE
+    folder = path.parent
+
+    def decode(kind: type, value: Any) -> Any:
+        if kind is Path and isinstance(value, str):
+            return folder / Path(value).expanduser()
+        reason = f"expected a file name in quotes, got {value!r}"
+        raise ValueError(reason)
+
+    try:
+        data = {"course": "labs", "out": "grades"} | tomllib.loads(text_of(path))
+        settings = msgspec.convert(_with_times(data), Settings, dec_hook=decode)
+    except (ValueError, msgspec.ValidationError) as error:
+        reason = f"{path} is invalid: {error}; docs/teachers.md lists the settings"
+        raise LabError(reason) from error
+    try:
+        settings.local(datetime(2000, 1, 1))
+    except (ZoneInfoNotFoundError, ValueError, OSError):
+        reason = (
+            f"{path}: unknown timezone {settings.timezone!r}; use a name such as "
+            "Europe/Berlin or America/New_York"
+        )
+        raise LabError(reason) from None
+    return settings
+
+
+def _with_times(value: Any, is_time: bool = False) -> Any:
+    """Return TOML data with due dates as times; a date means the end of its day."""
+    if isinstance(value, dict):
+        return {
+            key: _with_times(one, is_time or key in ("due", "extensions"))
+            for key, one in value.items()
+        }
+    if is_time and isinstance(value, str) and re.match(r"\d{4}-\d\d-\d\d", value):
+        is_date = len(value) == len("2026-11-05")
+        value = (date if is_date else datetime).fromisoformat(value)
+    if is_time and type(value) is date:
+        return datetime.combine(value, time(23, 59, 59))
+    return value

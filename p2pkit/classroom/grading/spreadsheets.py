@@ -1,0 +1,166 @@
+"""Write the grades of a class as CSV, as a workbook, as JSON and as JUnit XML."""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+from collections.abc import Iterable, Sequence
+from xml.etree import ElementTree
+
+import msgspec
+
+from p2pkit.classroom.grading.gradebook import Grade
+from p2pkit.classroom.grading.results import CheckResult, Result
+from p2pkit.classroom.lab_files.rosters import (
+    MAILS,
+    NAMED_ID,
+    NAMED_OTHERWISE,
+    Roster,
+)
+from p2pkit.classroom.lab_files.tables import plain_word
+from p2pkit.core.libraries import load
+
+FORMULA = ("=", "+", "-", "@", "\t", "\r")
+"""How a cell begins that a spreadsheet would run as a formula."""
+
+NOT_XML = re.compile("[^\t\n\r -\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
+
+OF_PEOPLE = NAMED_ID | MAILS | NAMED_OTHERWISE - {"grade", "status"}
+"""Headings of the roster columns by which a platform identifies a student."""
+
+Table = list[list[str]]
+
+
+def grades_table(grades: Sequence[Grade], roster: Roster | None = None) -> Table:
+    """Return the grades: a row for each student and lab, a column for each check.
+
+    Checks of different labs share a column if they share a number. The roster's own
+    columns follow the notes; then, if any grade has them, lateness and overrides.
+    """
+    ids = sorted(
+        {check.id for one in grades for check in one.result.checks}, key=_numbers
+    )
+    people = People(roster)
+    is_adjusted = any(
+        one.late or one.steps or one.comments or one.entry.team for one in grades
+    )
+    more = ["automatic", "late", "team", "changes", "comments"] if is_adjusted else []
+    table = [["student", "lab", "points", "of", *ids, "notes", *people.headings, *more]]
+    for grade in grades:
+        one = grade.result
+        earned = {check.id: f"{check.earned:g}" for check in one.checks}
+        row = [one.student, one.lab, _points(one), f"{one.points:g}"]
+        row += [earned.get(check_id, "") for check_id in ids]
+        row += [one.refused or f"{len(one.notes)}", *people.cells(one.student)]
+        if is_adjusted:
+            row += [_points(grade.entry.record.result), grade.late]
+            row += [" ".join(grade.entry.team), "; ".join(grade.steps)]
+            row.append(" ".join(grade.comments))
+        table.append(row)
+    return table
+
+
+def csv_of(table: Table) -> str:
+    """Return a table as CSV; an id is there as it is, with its zeros."""
+    text = io.StringIO()
+    writer = csv.writer(text, lineterminator="\n")
+    writer.writerows([_harmless(cell) for cell in row] for row in table)
+    return text.getvalue()
+
+
+def workbook_of(table: Table) -> bytes:
+    """Return a table as a workbook, in which 00412 stays a text and 7.5 is a number."""
+    book = load("openpyxl", "notebook").Workbook(write_only=True)
+    sheet = book.create_sheet("grades")
+    last = table[0].index("notes")
+    for row in table[:1]:
+        sheet.append([_xml(_harmless(cell)) for cell in row])
+    for row in table[1:]:
+        sheet.append(
+            float(cell) if cell and 2 <= column < last else _xml(_harmless(cell))
+            for column, cell in enumerate(row)
+        )
+    data = io.BytesIO()
+    book.save(data)
+    return data.getvalue()
+
+
+class People:
+    """The columns of a roster that identify a student."""
+
+    def __init__(self, roster: Roster | None) -> None:
+        headings = roster.headings if roster else ()
+        self.columns = [
+            n for n, one in enumerate(headings) if plain_word(one) in OF_PEOPLE
+        ]
+        self.headings = [headings[n] for n in self.columns]
+        self._rows = {one.id: one.row for one in roster.students} if roster else {}
+
+    def cells(self, student: str) -> list[str]:
+        """Return a student's cells; empty ones for an id that is not on the roster."""
+        row = self._rows.get(student, ())
+        return [row[n] if n < len(row) else "" for n in self.columns]
+
+
+def _points(one: Result) -> str:
+    """Return what was earned; what was not graded is no zero, which would be summed."""
+    return "" if one.refused else f"{one.earned:g}"
+
+
+def junit_xml(results: Iterable[Result]) -> bytes:
+    """Return the grades as JUnit's XML: a suite a submission, a case a check."""
+    root = ElementTree.Element("testsuites")
+    for one in results:
+        failed = sum(check.earned < check.points for check in one.checks)
+        suite = ElementTree.SubElement(
+            root, "testsuite", name=f"{one.lab}.{one.student}",
+            tests=str(len(one.checks) or 1), failures=str(failed),
+            errors=str(int(bool(one.refused))),
+        )  # fmt: skip
+        if one.refused:
+            case = ElementTree.SubElement(suite, "testcase", name="submission")
+            ElementTree.SubElement(case, "error", message=_xml(one.refused))
+        for check in one.checks:
+            _add_case(suite, check, one)
+    ElementTree.indent(root, " ")
+    text: bytes = ElementTree.tostring(root, "utf-8", xml_declaration=True)
+    return text + b"\n"
+
+
+def grades_json(results: Sequence[Result]) -> bytes:
+    """Return all results as JSON, for programs such as the instructor's notebook."""
+    text = msgspec.json.encode(list(results), order="deterministic")
+    return msgspec.json.format(text, indent=1) + b"\n"
+
+
+def _add_case(suite: ElementTree.Element, check: CheckResult, of: Result) -> None:
+    name = f"{check.id} {check.sentence}"
+    case = ElementTree.SubElement(
+        suite, "testcase", name=_xml(name), classname=f"{of.lab}.{of.student}"
+    )
+    if check.earned < check.points:
+        said = f"{check.earned:g} of {check.points:g} points"
+        reasons = "; ".join(check.failures)
+        message = f"{said}: {reasons}" if reasons else said
+        ElementTree.SubElement(case, "failure", message=_xml(message))
+
+
+def _numbers(check_id: str) -> tuple[int, ...]:
+    return tuple(int(one) for one in re.findall(r"\d+", check_id))
+
+
+def _harmless(cell: str) -> str:
+    """Return a cell's text so that a spreadsheet takes it for text.
+
+    Examples
+    --------
+    >>> _harmless("=HYPERLINK(1)"), _harmless("7.5")
+    ("'=HYPERLINK(1)", '7.5')
+    """
+    line = cell.replace("\n", " ").replace("\r", " ")
+    return f"'{line}" if cell.startswith(FORMULA) and cell != "-" else line
+
+
+def _xml(text: str) -> str:
+    return NOT_XML.sub("?", text)

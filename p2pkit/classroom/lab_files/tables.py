@@ -1,0 +1,188 @@
+"""Read the small files that teachers write, as editors and spreadsheets save them.
+
+A table is a workbook, or text with commas, semicolons, tabs or bars between columns.
+"""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+import unicodedata
+import zipfile
+from pathlib import Path
+from typing import Any
+
+from p2pkit.core import LabError
+from p2pkit.core.libraries import load
+from p2pkit.core.tables import decoded, with_new_lines
+
+Rows = list[list[str]]
+
+CODE_PAGES = [
+    *(f"cp{number}" for number in (1252, 1250, 1251, 1253, 1254, 1255, 1256, 1257)),
+    *("cp850", "mac_roman", "koi8_r", "cp932", "euc_jp", "gb18030", "big5", "euc_kr"),
+]
+"""Encodings that programs use without naming them; ASCII is the same in all."""
+
+WESTERN = "àâæçéèêëîïôœùûüÿ äöüßé áéíóúñüç áâãàçéêíóôõúü àèéìòù åäöæøéü äõöšüž"
+ALPHABETS = {
+    "cp1252": WESTERN,
+    "cp1250": "áčďéěíňóřšťúůýžäôľĺŕ ąćęłńóśźż áéíóöőúüű ăâîşţ čćđšž äöüß",
+    "cp1254": "çğ\u0131i\u0307öşüâîû",
+    "cp850": WESTERN,
+    "mac_roman": WESTERN,
+}
+"""By code page, the most likely first, the non-ASCII letters of each language."""
+
+LATIN_PAGES = ("cp1252", "cp1250", "cp1254", "cp1257")
+"""Code pages that a few names often cannot distinguish."""
+
+SEPARATORS = ",;\t|"
+
+WORKBOOK, OLD_WORKBOOK = b"PK\x03\x04", b"\xd0\xcf\x11\xe0"
+
+SEPARATOR_LINE = re.compile(r"\s*sep=.\s*\n", re.IGNORECASE)
+"""The first line of some CSV files, which names the separator for Excel."""
+
+AS_TEXT = re.compile(r'="(.*)"|\'(.+)')
+"""The ways to mark 00412 as text in a spreadsheet."""
+
+UNSEEN = dict.fromkeys(map(ord, "\u200b\u200c\u200d\u200e\u200f\u2060\ufeff\0"))
+"""Zero-width characters, which come along when text is copied from a web page."""
+
+
+def text_of(path: Path) -> str:
+    """Return a text whose every letter matters, such as a secret.
+
+    Raises `LabError` if its encoding is unknown: a guess could change a letter, and
+    another secret gives other hidden cases.
+    """
+    text = decoded(path.read_bytes())
+    if text is None:
+        reason = f"{path} is not UTF-8 and does not name its encoding: save it as UTF-8"
+        raise LabError(reason)
+    return text
+
+
+def tables_in(path: Path) -> list[Rows]:
+    """Return the possible readings of a table; see `read_tables`."""
+    return read_tables(path)[0]
+
+
+def read_tables(path: Path) -> tuple[list[Rows], str]:
+    """Return a reading for each separator or sheet, and the encoding if it is inferred.
+
+    Cells are stripped, and empty rows are kept so that row numbers are the file's.
+    Raises `LabError` if the file is neither text nor a workbook.
+    """
+    data = path.read_bytes()
+    if data.startswith(WORKBOOK):
+        return _sheets(path, data), ""
+    if data.startswith(OLD_WORKBOOK):
+        reason = f"{path} is an old Excel workbook: save it as CSV or .xlsx"
+        raise LabError(reason)
+    text, encoding = decoded(data), ""
+    if text is None:
+        encoding = _code_page(data)
+        text = with_new_lines(data.decode(encoding, "replace"))
+    if "\0" in text:
+        reason = f"{path} is neither text nor a workbook: save it as CSV or .xlsx"
+        raise LabError(reason)
+    text = SEPARATOR_LINE.sub("\n", text, count=1) if text[:9].strip() else text
+    return [_split(text, one) for one in SEPARATORS], encoding
+
+
+def _code_page(data: bytes) -> str:
+    """Return the code page in which the most words are spelled in one language.
+
+    Statistics on a few names mislead, so they decide only for other scripts.
+    """
+    words = {
+        one for one in re.findall(rb"[A-Za-z\x80-\xff]+", data) if not one.isascii()
+    }
+
+    def plausible(page: str) -> int:
+        texts = (one.decode(page, "replace") for one in words)
+        return sum(_is_word(one, ALPHABETS[page]) for one in texts)
+
+    best = max(ALPHABETS, key=plausible)
+    if 2 * plausible(best) > len(words):
+        return best
+    detector = load("charset_normalizer", "notebook")
+    found = detector.from_bytes(data, cp_isolation=CODE_PAGES).best()
+    return best if found is None else str(found.encoding)
+
+
+def _is_word(text: str, alphabets: str) -> bool:
+    for word in re.split("[\xa0\u2019\u2013\xb0]", text):  # also between French words
+        special = {*"".join(one for one in word if not one.isascii()).lower()}
+        is_latin = len(word) < 3 or any(map(str.isascii, word))
+        has_case = word.isupper() or not any(
+            one.isupper() for one in word[1:] if not one.isascii()
+        )
+        if not (
+            is_latin
+            and has_case
+            and any(special <= {*one} for one in alphabets.split())
+        ):
+            return False
+    return True
+
+
+def plain_word(text: str) -> str:
+    """Return what is left of a text when only its letters and digits count.
+
+    Examples
+    --------
+    >>> plain_word("N° d'étudiant"), plain_word("ID-Nummer")
+    ('ndetudiant', 'idnummer')
+    """
+    apart = unicodedata.normalize("NFKD", text.casefold())
+    return "".join(one for one in apart if one.isalnum())
+
+
+def plain_words(text: str) -> frozenset[str]:
+    """Return the words of a text, each as `plain_word` gives it."""
+    return frozenset(map(plain_word, text.split()))
+
+
+def _split(text: str, separator: str) -> Rows:
+    try:
+        rows = csv.reader(io.StringIO(text), delimiter=separator, strict=False)
+        return [[_plain(cell) for cell in row] for row in rows]
+    except csv.Error:
+        return []
+
+
+def _plain(cell: str) -> str:
+    text = cell.translate(UNSEEN).strip()
+    told = AS_TEXT.fullmatch(text)
+    return (told[1] or told[2] or "").strip() if told else text
+
+
+def _sheets(path: Path, data: bytes) -> list[Rows]:
+    openpyxl = load("openpyxl", "notebook")
+    try:
+        # Not read-only: some programs write a size into a sheet that it has not.
+        book = openpyxl.load_workbook(io.BytesIO(data), data_only=True)
+    except (KeyError, ValueError, OSError, zipfile.BadZipFile) as error:
+        reason = f"{path} is not a readable workbook: save it as CSV ({error})"
+        raise LabError(reason) from error
+    return [
+        [[_shown(cell) for cell in row] for row in sheet.iter_rows()]
+        for sheet in book.worksheets
+    ]
+
+
+def _shown(cell: Any) -> str:
+    """Return a cell as the spreadsheet shows it: 412 may be shown as 00412."""
+    value = cell.value
+    if value is None:
+        return ""
+    if isinstance(value, float) and value.is_integer():
+        value = int(value)
+    digits = str(cell.number_format).strip('"')
+    if isinstance(value, int) and digits and set(digits) == {"0"}:
+        return str(value).zfill(len(digits))
+    return _plain(str(value))
