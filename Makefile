@@ -12,20 +12,20 @@ PIP_INSTALL := $(BIN)/python -m pip -qq --disable-pip-version-check install --no
 SITE := $(BIN)/python -c 'import sysconfig; print(sysconfig.get_path("purelib"))'
 COMPILE := $(BIN)/python -m compileall -qq -j 0 -x 'site-packages/.*/tests/'
 
-# Sixty-four host processes would each compile what is not kept.
+# Sixty-four host processes would each compile every module again.
 unexport PYTHONDONTWRITEBYTECODE
 
 # One core each: nothing here measures processes or wall time. The longest come first.
 LAB_TESTS := $(wildcard tests/labs)
 PARALLEL_TESTS := $(wildcard tests/sim tests/unit tests/property tests/contract tests/notebooks tests/package) p2pkit
-# Processes and sockets mostly wait, so three files at a time. Those that hold a time
-# against a law want the whole machine.
+# Processes and sockets mostly wait, so three files at a time. Those that compare a time
+# with a formula need the whole machine.
 ALONE_TESTS := $(wildcard $(addprefix tests/cluster/test_,broadcast.py gossip.py sizes.py \
 	swim_processes.py) tests/net/test_swim_serf.py)
 SOCKET_TESTS := $(wildcard tests/net tests/cluster tests/docs) $(addprefix --ignore=,$(ALONE_TESTS))
+SMOKE_TESTS := $(addprefix tests/,contract unit/core unit/faults unit/net docs/test_examples.py)
 NOTEBOOKS := $(wildcard notebooks/*.ipynb)
-# Lectures repeat at full size what tests claim, and each system brings more of them:
-# `make test` runs those that a newcomer opens first, `make course` the others.
+# `make test` runs the lectures that a newcomer opens first, `make course` the others.
 LECTURE_TESTS := -n 3 --dist worksteal tests/notebooks/run_lectures.py
 FIRST_LECTURES := 00_start_here or 01_reading_the_overlay
 # As students get them. With their solutions all checks are made, which takes minutes.
@@ -33,18 +33,22 @@ LABS := $(wildcard labs/*.ipynb)
 SOLVED_LABS := $(wildcard labs/source/*/*.ipynb)
 NBVAL := -n 3 --dist loadfile --nbval-lax --nbval-current-env --nbval-cell-timeout=120 --timeout=240
 
-.PHONY: image docker-test wheel-test help env lab nbgrader test test-waiting test-computing course thorough quick lint types house fmt notebooks browser docs bench clean
+.PHONY: help env lab nbgrader test test-waiting test-computing course thorough quick smoke lint types \
+	conventions fmt notebooks browser docs bench image docker-test wheel-test clean
 
 help:
-	@echo "make lab        JupyterLab on lectures and labs (ARGS=--no-browser is passed on)"
-	@echo "make test       every claim once, at the smallest size that shows it"
-	@echo "make course     the lectures, solutions and cheats that make test leaves out; CI runs both"
-	@echo "make thorough   the large sizes: before a release, or when their room changes"
-	@echo "make quick      unit, property, sim and contract tests: before every commit"
-	@echo "make lint       ruff, mypy, house rules;  make fmt  formats"
-	@echo "make notebooks  run the lectures and write their outputs, and the pictures of the README"
-	@echo "make nbgrader   what the tests of labs in nbgrader need"
-	@echo "make browser, make docs, make bench, make clean"
+	@echo "make lab          JupyterLab with the lectures and labs (ARGS=--no-browser is passed on)"
+	@echo "make smoke        the kernel's tests, in about 30 seconds"
+	@echo "make quick        unit, property, simulation and contract tests"
+	@echo "make test         every behavior once, at the smallest size that shows it"
+	@echo "make course       the lectures, lab solutions and cheats that make test leaves out"
+	@echo "make thorough     large sizes and more seeds, before a release"
+	@echo "make lint         ruff, mypy and the repository's conventions; make fmt formats"
+	@echo "make notebooks    run the lectures, store their outputs, redraw the README's pictures"
+	@echo "make docs         the site, in site/"
+	@echo "make image        the Docker image; make docker-test tests it"
+	@echo "make wheel-test   install the wheel into an empty environment and try it"
+	@echo "make nbgrader, make browser, make bench, make clean"
 
 # --- environment ------------------------------------------------------------------
 
@@ -90,7 +94,7 @@ test-waiting: env
 	$(BIN)/pytest $(NBVAL) $(LABS)
 	$(BIN)/pytest tests/browser
 
-# Virtual time knows no hurry: it gets the processor while the others wait.
+# Virtual time has no deadlines, so it runs while the other tests wait on sockets.
 test-computing: lint
 	nice -n 5 $(BIN)/pytest -q --timeout=300 tests/sim
 
@@ -118,25 +122,28 @@ docker-test: env image
 wheel-test: env
 	$(BIN)/pytest -m installs tests/package
 
+smoke: env
+	$(BIN)/pytest -q -n 2 $(SMOKE_TESTS)
+
 quick: env
 	$(BIN)/pytest -n 2 $(PARALLEL_TESTS)
 
 lint: env
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check
-	$(MAKE) --no-print-directory types house
+	$(MAKE) --no-print-directory types conventions
 
 types: env
 	$(BIN)/mypy
 
-house: env
+conventions: env
 	$(BIN)/pytest -q tests/house
 
 fmt: env
 	$(BIN)/ruff check --fix --exit-zero
 	$(BIN)/ruff format
 
-# --- slower rooms, each alone -----------------------------------------------------
+# --- slower targets ---------------------------------------------------------------
 
 notebooks: env
 	$(BIN)/jupyter nbconvert --to notebook --execute --inplace \

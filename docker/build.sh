@@ -29,10 +29,10 @@ if ! have "$local_base"; then
         apt-get update -qq && apt-get install -qq -y debootstrap ||
             fail "making a local base needs debootstrap; install it, or set BASE"
     fi
-    debootstrap --variant=minbase --include=python3-venv bookworm "$scratch/root" \
+    debootstrap --variant=minbase --include=python3-venv bookworm "$scratch/debian" \
         >"$scratch/log" || fail "debootstrap failed: $(tail -n 3 "$scratch/log")"
-    rm -rf "$scratch"/root/var/{cache/apt/archives/*.deb,lib/apt/lists/*}
-    tar -C "$scratch/root" -c . |
+    rm -rf "$scratch"/debian/var/{cache/apt/archives/*.deb,lib/apt/lists/*}
+    tar -C "$scratch/debian" -c . |
         docker import -c 'ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin' - "$local_base"
 fi
 python3 -m pip download -q --only-binary=:all: --python-version 3.11 \
