@@ -51,6 +51,12 @@ MARGIN_S = 0.02
 COLORS = {"ok": "#9ccbb0", "unknown": "#e8d59a", "failed": "#d9d9d9"}
 """Color of a call's bar, by its outcome."""
 
+TITLES = {
+    "holds": "Every property holds",
+    "fails": "Violated property: ",
+    "inconclusive": "Inconclusive property: ",
+}
+
 BEGIN, END = '<script type="text/plain" id="case">', "</script>"
 
 
@@ -68,7 +74,7 @@ class Drawn(NamedTuple):
 
 
 def draw(trial: Trial, played: Played) -> Drawn:
-    """Draw a run that was watched, as `Trial.shrink` returns one."""
+    """Draw the calls and messages of a watched run, such as a shrunk one."""
     case = played.case
     ends_s = [one.ended_s for one in played.history if one.ended_s < inf]
     between = (
@@ -89,7 +95,7 @@ def draw(trial: Trial, played: Played) -> Drawn:
         between=between,
         limit=1000,
     )
-    return Drawn(_calls(played, told.diagram), told)
+    return Drawn(_calls(played, told.diagram, between), told)
 
 
 def save(trial: Trial, played: Played, path: Path, command: str) -> None:
@@ -99,7 +105,7 @@ def save(trial: Trial, played: Played, path: Path, command: str) -> None:
     svg = to_svg(shapes, WIDTH, height, drawn.diagram.caption, live=True)
     texts = [drawn.text(i) for i in range(1, len(drawn.diagram.arrows) + 1)]
     claims = "; ".join(one.claim for one in played.wrong or played.undecided)
-    title = f"{played.outcome.capitalize()}: {claims or 'every property'}"
+    title = TITLES[played.outcome] + claims
     above = [
         f"<h1>{escape(title)}</h1>",
         *(f"<p>{escape(one.line())}</p>" for one in (*played.wrong, *played.undecided)),
@@ -169,14 +175,21 @@ def _note(step: Step) -> str:
     return str(step).partition(": ")[2]
 
 
-def _calls(played: Played, diagram: Diagram) -> str:
+def _calls(played: Played, diagram: Diagram, between: tuple[float, float]) -> str:
     """Return a lane for each call, above the same time as the messages below."""
+
+    def x_of(at_s: float) -> float:
+        if diagram.arrows:
+            return diagram.x(at_s)
+        # Without messages the diagram has no time scale.
+        return (WIDTH - RIGHT) * (at_s - between[0]) / (between[1] - between[0])
+
     blamed = [call for one in played.wrong for call in one.evidence.get("calls", ())]
     shapes: list[Shape] = []
     for row, call in enumerate(sorted(played.history, key=lambda one: one.began_s)):
         y = LANE * row + 4.0
-        x = diagram.x(call.began_s)
-        far = WIDTH - RIGHT if call.ended_s == inf else diagram.x(call.ended_s)
+        x = x_of(call.began_s)
+        far = WIDTH - RIGHT if call.ended_s == inf else x_of(call.ended_s)
         shapes.append(Box(x, y, max(far - x, 3.0), LANE - 8.0, COLORS[call.outcome]))
         said = call.said() + ("  <- see above" if call in blamed else "")
         is_late = x > WIDTH / 2
@@ -185,7 +198,7 @@ def _calls(played: Played, diagram: Diagram) -> str:
     return to_svg(shapes, WIDTH, LANE * len(played.history) + 8, "Operation history")
 
 
-# The author's own lines: those that ran, and those that make a run its own.
+# The protocol's source: the lines that ran, and those that break determinism.
 
 
 def _own_lines(trial: Trial, case: Case) -> str:
@@ -269,11 +282,11 @@ def _story(trial: Trial, seed: int) -> list[tuple[float, str, bytes]]:
 
 
 IMPURE = ("random.py", "uuid.py", "secrets.py")
-"""Modules of Python whose functions answer otherwise each time."""
+"""Standard modules whose functions are not deterministic."""
 
 
 def _cause(trial: Trial, seed: int) -> str:
-    """Return where a protocol asks a clock or chance of its own, or suspect a set."""
+    """Return where a protocol uses its own clock or randomness, or suspect a set."""
     files, found = _own_files(trial.protocol), dict[str, None]()
     shared = getattr(sys.modules.get("random"), "_inst", None)
 

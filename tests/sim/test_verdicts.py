@@ -273,7 +273,7 @@ def test_a_storm_fails_with_its_seed_and_cause(protocol, cause, tmp_path):
     assert len(caught.value.played.case.steps) <= 1
     assert one.seeds(100, 1).tried == {0: False}
     evidence.save(one, caught.value.played, tmp_path / "page.html", "again")
-    assert "<h1>Fails: no message storm" in (tmp_path / "page.html").read_text()
+    assert "Violated property: no message" in (tmp_path / "page.html").read_text()
 
 
 def test_a_refuted_key_is_not_hidden_by_an_undecided_one(monkeypatch):

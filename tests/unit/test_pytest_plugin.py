@@ -84,5 +84,5 @@ def test_trial():
     result.assert_outcomes(failed=1, errors=1)
     result.stdout.fnmatch_lines(["*2 of 2 seeds are inconclusive (operations: * ok*"])
     [page] = (pytester.path / "pages").iterdir()
-    assert "<h1>Inconclusive: decided</h1>" in page.read_text()
+    assert "<h1>Inconclusive property: decided</h1>" in page.read_text()
     assert 'value="inconclusive"' in (pytester.path / "out.xml").read_text()

@@ -86,7 +86,7 @@ def test_a_trial_that_examines_nothing_does_not_pass(tmp_path, capsys, monkeypat
 
     assert "2 of 2 seeds are inconclusive" in capsys.readouterr().out
     page = (tmp_path / "teller-trial.html").read_text()
-    assert "<h1>Inconclusive: nothing</h1>" in page
+    assert "<h1>Inconclusive property: nothing</h1>" in page
     assert re.search(r"Operations: \d+ ok, 0 failed, 0 unknown", page)
 
 
