@@ -6,7 +6,7 @@ import runpy
 import sys
 from pathlib import Path
 from traceback import format_exception
-from typing import Any
+from typing import Any, cast
 
 from p2pkit.cli.guard import FAILED, fail, say
 from p2pkit.core import P2PError, parse_address
@@ -88,7 +88,7 @@ def _declared_trial(name: str) -> Trial:
     trial = load(describe(PROTOCOLS[name]).trial, "the trial") or WHOLE.get(name)
     if not isinstance(trial, Trial):
         fail(f"{name} declares no trial: name a file that defines one")
-    return trial
+    return cast("Trial", trial)
 
 
 def _trials_of(file: Path, only: str | None) -> dict[str, Trial]:

@@ -397,12 +397,9 @@ class Chaos(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Following:
-    """Has things happen to a run, each when it is time; until `stop`.
+    """Makes scheduled calls in a run, until `stop`.
 
-    On real sockets time passes by itself, in virtual time when somebody lets it.
-
-    `run`: what they happen to. `calls`: seconds from now, in order, and what to do
-    then.
+    `calls`: pairs of seconds from now, in ascending order, and the function to call.
     """
 
     def __init__(
@@ -413,30 +410,43 @@ class Following:
         self._began_s = run.carrier.now()
         self._timer: Timer | None = None
         self._is_over = False
-        self._next()
+        carrier: Any = run.carrier
+        # A virtual timer already runs in its thread's turn, so it needs no lock.
+        self._clock = carrier.simulation.scheduler if run.is_virtual else carrier
+        self._ring = self._do if run.is_virtual else self._do_in_turn
+        self._due_s = self._began_s
+        self._next(carrier)
 
     @recorded
     def stop(self) -> None:
-        """Let nothing more happen."""
+        """Cancel the remaining calls."""
         with self._run.carrier.turns:
             self._is_over = True
             if self._timer is not None:
                 self._timer.cancel()
 
-    def _next(self) -> None:
+    def _next(self, clock: Any) -> None:
         at_s, self._call = next(self._calls, (inf, None))
         if self._call is not None:
-            self._timer = self._run.carrier.call_at(self._began_s + at_s, self._do)
+            self._due_s = max(self._due_s, self._began_s + at_s)
+            self._timer = clock.call_at(self._due_s, self._ring)
+
+    def _do_in_turn(self) -> None:
+        with self._run.carrier.turns:
+            self._do()
 
     def _do(self) -> None:
-        with self._run.carrier.turns:
-            if self._is_over or self._run.watching.is_closed or self._call is None:
-                return
-            try:  # noqa: SIM105  # some thousands a second
-                self._call()
-            except P2PError:  # its host is gone, or the cluster is closing
-                pass
-            self._next()
+        if self._is_over or self._run.watching.is_closed or self._call is None:
+            return
+        try:  # noqa: SIM105  # some thousands a second
+            self._call()
+        except P2PError:  # its host is gone, or the cluster is closing
+            pass
+        self._next(self._clock)
+
+
+MAX_FORMS = 16
+"""Maximum number of recently validated forms of calls that `follow` remembers."""
 
 
 def follow(run: Run, steps: Iterable[Step]) -> Following:
@@ -445,8 +455,13 @@ def follow(run: Run, steps: Iterable[Step]) -> Following:
     Raises `ClusterError` at once if one of them is invalid.
     """
     plan = sorted(steps, key=attrgetter("at_s"))
+    checked: list[tuple[Any, ...]] = []  # a workload repeats a few forms of calls
     for one in plan:
-        one.require(run)
+        if one.do != "call" or not (0 <= one.at_s < inf and one.lasts_s == inf):
+            one.require(run)
+        elif (form := (one.args[:2], len(one.args))) not in checked:
+            one.require(run)
+            checked = [form, *checked[:MAX_FORMS]]
     return Following(run, ((one.at_s, partial(one.begin, run)) for one in plan))
 
 

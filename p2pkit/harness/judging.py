@@ -108,6 +108,8 @@ def never_succeeds(attempts: Attempts, min_calls: int = 1) -> str:
 
 def unanswered(history: Sequence[Call], steps: Sequence[Step]) -> list[Verdict]:
     """Return an inconclusive verdict if the system did not answer its clients."""
+    if {x.verb for x in history} == {x.verb for x in history if x.outcome == "ok"}:
+        return []
     has_faults = any(one.do != "call" for one in steps)  # they may hit a few calls
     detail = never_succeeds(attempts_of(history), MIN_ATTEMPTS if has_faults else 1)
     return [Verdict(ANSWERS, 0, 0, detail)] if detail else []

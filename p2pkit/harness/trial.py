@@ -24,7 +24,7 @@ from typing import Any, NamedTuple, Self, TypeVar
 import msgspec
 
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.nemesis import Chaos, Step
+from p2pkit.cluster.nemesis import Chaos, Step, follow
 from p2pkit.core import Counters, CrashWarning, LabError, Rng
 from p2pkit.core.driver import patient_collector, seeded
 from p2pkit.faults import Link
@@ -191,8 +191,9 @@ class Trial:
         rng = seeded(seed, "trial")
         steps = [*self.plan, *self.chaos.steps(rng, self.nodes, self.lasts_s)]
         at_s, verbs = rng.expovariate(self.rate_hz), sorted(self.calls)
+        nodes = range(self.nodes)
         while verbs and at_s < self.lasts_s:
-            verb, node = rng.choice(verbs), rng.randrange(self.nodes)
+            verb, node = rng.choice(verbs), rng.choice(nodes)
             draw = self.calls[verb]
             drawn = draw(rng) if draw else ()
             args = drawn if isinstance(drawn, tuple) else (drawn,)
@@ -246,7 +247,7 @@ class Trial:
     ) -> Played:
         began_s = cluster.now()
         invariants = judging.Invariants(self.always, cluster)
-        cluster.follow(case.steps)
+        follow(cluster.run, case.steps)  # the cluster's journal need not copy them
         if self.plan:
             case = _numbered(case, cluster)
         clients = [

@@ -200,12 +200,18 @@ class History:
 
     def _completed(self, call: Call, answer: Future[Any]) -> Call:
         at_s, seq, error = self._now(), next(self._numbers), answer.exception()
-        if error is None:
-            return call._with(at_s, "ok", self._stored(answer.result()), seq)
-        return call._with_error(at_s, error, seq)
+        if error is not None:
+            return call._with_error(at_s, error, seq)
+        result = answer.result()
+        if result is not None and type(result) is not int:  # these need no copy
+            result = self._stored(result)
+        return Call(
+            call.node, call.verb, call.args, call.began_s, at_s, "ok", result,
+            call.began_seq, seq,
+        )  # fmt: skip
 
     def _stored(self, value: Any) -> Any:
-        if value is None or type(value) is int:  # the most frequent, by far
+        if type(value) is int:
             return value
         if isinstance(value, (bytes, str)) and len(value) > MAX_SHOWN:
             if self._long_bytes + len(value) > MAX_LONG_BYTES:

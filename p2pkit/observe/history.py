@@ -122,7 +122,7 @@ def last_write(register: Register | None = None, key: Key = whole) -> Claim:
 
 def _read_back(run: Any, register: Register) -> bool:
     """Read each written key from every live node; return whether all were read."""
-    cut = {register.write: -1, register.cas: -2}
+    cut = {register.write: -1, register.cas: -2}  # where the values begin
     written = [one.args[: cut[one.verb]] for one in run.history if one.verb in cut]
     keys = list({args and frozen(args): args for args in written}.values())
     nodes = [number for number, one in enumerate(run) if one.state == "alive"]

@@ -228,7 +228,8 @@ class Register(NamedTuple):
                         _Access(one.begin, one.end, call, "other", _ANY_STATE)
                     )
                 continue
-            known.append(_Access(one.begin, one.end, call, kind, frozen(value)))
+            key = value if type(value) is int else frozen(value)
+            known.append(_Access(one.begin, one.end, call, kind, key))
         return known, others
 
 
@@ -381,8 +382,11 @@ def _stale(
                 newest[who] = write, lesson
         if known := newest.get(client(read.call)):
             is_tested = True
+            newer = known[0]
+            if newer.value == read.value and newer.begin < read.end:  # the usual case
+                continue
             older, last_end = sources.of(read)
-            if last_end < known[0].begin:
+            if last_end < newer.begin:
                 proof = {id(one): one.call for one in (older, *known, read) if one}
                 return list(proof.values()), True
     return [], is_tested
