@@ -9,6 +9,7 @@ import signal
 import threading
 import webbrowser
 from collections import Counter
+from collections.abc import Mapping
 from typing import Any
 
 from p2pkit.cli.guard import say
@@ -123,19 +124,22 @@ def _announce(cluster: Cluster, name: str, typed: str, url: str | None) -> None:
     say(f"{_many(len(cluster), f'{name} node')} in {where}: {url}")
     if not run.is_virtual:
         protocol = typed if ".py" in typed else name
-        say(f"Join them: {invitation(protocol, cluster[0].address, cluster.config)}")
+        options = director(cluster).description.scene.options_for(len(cluster))
+        say(f"Join them: {invitation(protocol, cluster[0].address, options)}")
     say("Ctrl-C ends them.")
 
 
-def invitation(protocol: str, address: Address, config: Any = None) -> str:
+def invitation(
+    protocol: str, address: Address, options: Mapping[str, Any] | None = None
+) -> str:
     """Return a command that joins from another terminal through the node at `address`.
 
-    It repeats the settings in which `config` differs from the protocol's defaults.
+    It repeats the protocol's settings among `options`, those of a scene.
     """
     kind = find(protocol)[1]
     words = [*example_of(kind), "--bootstrap", format_address(address)]
-    for name in getattr(config, "__struct_fields__", ()):
-        if (value := getattr(config, name)) != getattr(kind.Config(), name):
+    for name, value in (options or {}).items():
+        if name in kind.Config.__struct_fields__:
             text = value if isinstance(value, str) else json.dumps(value)
             words += ["--set", f"{name}={text}"]
     return shlex.join(["p2pkit", "call", protocol, *words])

@@ -84,6 +84,7 @@ class Director:
             "summary": it.summary,
             "hints": list(it.hints),
             "colors": list(it.colors),
+            "layout": it.layout,
             "actions": [one.form() for one in self._actions.values()],
         }
 

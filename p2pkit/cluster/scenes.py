@@ -7,6 +7,7 @@ from typing import Any
 
 from p2pkit.cluster.cluster import Cluster
 from p2pkit.cluster.director import director
+from p2pkit.faults import Constant
 from p2pkit.protocols.registry import PROTOCOLS, describe, proper_name
 
 
@@ -27,7 +28,7 @@ def start_scene(
     kind = describe(kind).scene.protocol or kind
     plan = describe(kind).scene
     count = plan.nodes if nodes is None else nodes
-    options = plan.options(count) if callable(plan.options) else plan.options
+    options = plan.options_for(count)
     given = {"carrier": carrier, "seed": seed, "progress": "none", **options}
     hosts = None if given["carrier"] == "virtual" else min(processes, count)
     cluster = Cluster(kind, count, hosts, **given)
@@ -35,6 +36,8 @@ def start_scene(
         cluster.wait_ready()
         if count >= plan.min_nodes:
             director(cluster).start()
+            if plan.latency_s:  # after the setup, which it would only delay
+                cluster.link(latency=Constant(plan.latency_s))
         elif plan.workload is not None:
             reason = (
                 f"the scene of {kind.__name__} needs {plan.min_nodes} nodes or more, "

@@ -190,6 +190,7 @@ class Scene:
     setup: Callable[[Stage], Script] | None = None
     period_s: float = 1.0  # between the starts of two operations
     concurrency: int = 3  # maximum operations in progress
+    latency_s: float = 0.0  # of every link, so that hops can be seen one after another
     nodes: int = 32  # unless the user asks for another number
     min_nodes: int = 2
     # Keyword arguments of `Cluster`, such as settings; or a function of the node count
@@ -198,6 +199,10 @@ class Scene:
     )
     # Another class whose scene is shown instead, for a server that needs clients
     protocol: type[Any] | None = None
+
+    def options_for(self, nodes: int) -> Mapping[str, Any]:
+        """Return the keyword arguments of a cluster of this size."""
+        return self.options(nodes) if callable(self.options) else self.options
 
 
 class Peer(NamedTuple):
@@ -243,6 +248,8 @@ class Description:
         By default, one table of its neighbors.
     colors : sequence of str
         Names of the message types that deserve a color, most important first.
+    layout : str, optional
+        The live view's layout, such as ``circle``; by default chosen from the edges.
     service : function, optional
         ``prepare(plan, **options)`` returns what ``p2pkit node`` runs beside the node.
     wire : Wire, optional
@@ -262,6 +269,7 @@ class Description:
     scene: Scene = Scene()
     tables: Callable[[Any], Iterable[Table]] | None = None
     colors: Sequence[str] = ()
+    layout: str | None = None
     service: Any = None
     wire: Any = None
     layers: Any = None

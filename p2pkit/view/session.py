@@ -102,7 +102,8 @@ class Session:
             desk, first = Desk(cluster, self._speed), feed.take(END_S)
             described = desk.director.about() if desk.director else {}
             bits = getattr(getattr(cluster, "config", None), "id_bits", None)
-            reel = Reel(self._layout, bits, described.get("colors", ()))
+            layout = described.get("layout") if self._layout is None else self._layout
+            reel = Reel(layout, bits, described.get("colors", ()))
             reel.append(first, cluster.now())
         except BaseException:
             feed.close()

@@ -213,6 +213,7 @@ DESCRIPTIONS = {
         ),
         tables=_tables,
         colors=("Request", "Piece", "Choke", "Unchoke"),
+        layout="circle",
         service="p2pkit.cli.torrent:prepare",
         wire="p2pkit.observe.capture.wires.bittorrent:WIRE",
         layers="p2pkit.observe.capture.layers.bittorrent:BitTorrent",

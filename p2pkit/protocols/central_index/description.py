@@ -70,10 +70,16 @@ DESCRIPTIONS = {
         ),
         actions=(search, download, share),
         scene=Scene(
-            _download, lambda stage: share_songs(stage.alive[1:]), nodes=16, min_nodes=3
+            _download,
+            lambda stage: share_songs(stage.alive[1:]),
+            period_s=0.5,
+            latency_s=0.1,
+            nodes=16,
+            min_nodes=3,
         ),
         tables=_tables,
         colors=("Find", "Found", "Get", "Piece"),
+        layout="radial",
         wire="p2pkit.observe.capture.wires.napster:WIRE",
         layers="p2pkit.observe.capture.layers.napster:Napster",
     )

@@ -78,7 +78,7 @@ DESCRIPTIONS = {
             "Kill a node and watch its predecessor switch to the next successor.",
         ),
         actions=(lookup, put, get),
-        scene=Scene(put_then_get),
+        scene=Scene(put_then_get, latency_s=0.05),
         tables=_tables,
         colors=("FindSuccessor", "Nearer", "Store", "Fetch"),
         recovery=_recover,

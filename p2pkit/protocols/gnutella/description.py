@@ -72,7 +72,7 @@ def _tables(node: Gnutella) -> Iterator[Table]:
     )
 
 
-_SCENE = Scene(_search, lambda stage: share_songs(stage.alive), period_s=2.0)
+_SCENE = Scene(_search, lambda stage: share_songs(stage.alive), latency_s=0.1)
 
 _GNUTELLA = Description(
     title="Gnutella",
@@ -103,7 +103,9 @@ DESCRIPTIONS = {
             "Kill an ultrapeer and watch its leaves attach elsewhere.",
         ),
         actions=(dynamic_query, share),
-        scene=replace(_SCENE, options={"max_leaves": 10, "ultrapeers_per_leaf": 2}),
+        scene=replace(
+            _SCENE, period_s=0.5, options={"max_leaves": 10, "ultrapeers_per_leaf": 2}
+        ),
         colors=("Query", "QueryHit", "RoutePatch"),
     ),
 }

@@ -42,7 +42,7 @@ DESCRIPTIONS = {
             "Kill a neighbor of the selected node: a passive peer becomes active.",
         ),
         actions=(broadcast,),
-        scene=Scene(at_random(broadcast), period_s=2.0, options=SMALL_VIEWS),
+        scene=Scene(at_random(broadcast), latency_s=0.1, options=SMALL_VIEWS),
         tables=views,
         colors=("Flooded", "Neighbor", "Shuffle", "Disconnect"),
     )

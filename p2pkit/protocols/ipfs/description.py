@@ -73,7 +73,7 @@ DESCRIPTIONS = {
             "Kill the node that added it and get it at a third: the copy serves it.",
         ),
         actions=(add, get),
-        scene=Scene(_add_then_get, period_s=1.5, nodes=8),
+        scene=Scene(_add_then_get, latency_s=0.1, nodes=8),
         tables=_tables,
         colors=("Noise",),
         service="p2pkit.cli.ipfs:prepare",

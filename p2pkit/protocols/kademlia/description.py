@@ -76,7 +76,7 @@ DESCRIPTIONS = {
             "Put a value, kill the nodes closest to it one by one, and get it again.",
         ),
         actions=(lookup, put, get),
-        scene=Scene(put_then_get),
+        scene=Scene(put_then_get, latency_s=0.05),
         tables=_tables,
         colors=("Get", "Put", "FindNode", "Reply"),
         wire="p2pkit.observe.capture.wires.krpc:WIRE",

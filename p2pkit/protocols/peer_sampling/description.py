@@ -45,5 +45,6 @@ DESCRIPTIONS = {
         ),
         tables=_tables,
         colors=("Exchange", "ExchangeReply", "Sample", "Sampled"),
+        layout="circle",
     )
 }

@@ -38,8 +38,9 @@ DESCRIPTIONS = {
             "Kill an inner node of the tree and watch for Graft messages.",
         ),
         actions=(broadcast,),
-        scene=Scene(at_random(broadcast), period_s=2.0, options=SMALL_VIEWS),
+        scene=Scene(at_random(broadcast), latency_s=0.1, options=SMALL_VIEWS),
         tables=_tables,
         colors=("Gossip", "IHave", "Graft", "Prune"),
+        layout="force",
     )
 }

@@ -78,7 +78,7 @@ def _mesh_tables(node: Gossipsub) -> Iterator[Table]:
     yield from _tables(node)
 
 
-_SCENE = Scene(at_random(publish), _subscribe_all, period_s=2.0, nodes=24)
+_SCENE = Scene(at_random(publish), _subscribe_all, latency_s=0.1, nodes=24)
 
 _FLOODSUB = Description(
     title="Floodsub",
@@ -105,7 +105,7 @@ DESCRIPTIONS = {
             "Publish a message: the publisher carries the whole load.",
             "Cut one of the publisher's links: that subscriber misses the message.",
         ),
-        scene=replace(_SCENE, nodes=12, options={"topology": "complete"}),
+        scene=replace(_SCENE, period_s=0.5, nodes=12, options={"topology": "complete"}),
     ),
     Gossipsub: replace(
         _FLOODSUB,

@@ -49,7 +49,7 @@ DESCRIPTIONS = {
             "Add 30 % packet loss and compare how long a rumor lives.",
         ),
         actions=(publish,),
-        scene=Scene(at_random(publish), period_s=2.0, concurrency=2),
+        scene=Scene(at_random(publish), period_s=2.0, concurrency=2, nodes=24),
         tables=_tables,
         colors=("Tell", "Feedback", "Ask"),
     )

@@ -78,6 +78,7 @@ DESCRIPTIONS = {
         ),
         tables=_tables,
         colors=("Chunk", "Pull", "Announce", "BufferMap"),
+        layout="circle",
         service="p2pkit.cli.stream:prepare",
     )
 }

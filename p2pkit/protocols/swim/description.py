@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from ipaddress import ip_address
 
 from p2pkit.core.description import (
     Actor,
@@ -79,7 +80,10 @@ def _probe_or_crash(stage: Stage) -> Script:
 
 
 def _tables(node: Swim) -> Iterator[Table]:
-    members = sorted(node.members, key=lambda x: (str(x.state) == "alive", x.address))
+    members = sorted(
+        node.members,
+        key=lambda x: (str(x.state) == "alive", ip_address(x.address[0]), x.address[1]),
+    )
     rows = ((one.contact, str(one.state), one.incarnation) for one in members)
     yield Table("Membership list", ("member", "state", "incarnation"), rows)
 

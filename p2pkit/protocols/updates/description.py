@@ -80,7 +80,7 @@ DESCRIPTIONS = {
         actions=(release, refresh, share),
         scene=Scene(
             lambda stage: release(stage[0], "app.whl"),
-            period_s=3.0,
+            latency_s=0.1,
             concurrency=1,
             nodes=12,
             options={**SMALL_VIEWS, "key": public_key(SECRET).hex(), "follow": True},
