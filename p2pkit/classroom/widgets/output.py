@@ -82,12 +82,12 @@ def image(figure: Figure) -> str:
 
 def as_html(value: Any) -> str:
     """Return a plot, a table, a still, a text or a list of these as HTML."""
-    if isinstance(value, list | tuple):
-        return "".join(as_html(one) for one in value)
     if isinstance(value, str):
         return f"<pre>{escape(value)}</pre>"
     if hasattr(value, "_repr_html_") and (html := value._repr_html_()):
         return str(html)
+    if isinstance(value, list | tuple):  # after that: a picture may be a named tuple
+        return "".join(as_html(one) for one in value)
     if hasattr(figure := getattr(value, "figure", value), "savefig"):
         if pyplot := sys.modules.get("matplotlib.pyplot"):
             pyplot.close(figure)  # or Jupyter would show it at the end of the cell

@@ -70,6 +70,18 @@ def test_an_answer_that_decides_nothing_is_refused(answer):
         Predict("Which?", answer, "")
 
 
+def test_evidence_that_is_a_tuple_with_its_own_html_is_shown_as_that():
+    class Picture(tuple):
+        __slots__ = ()
+
+        def _repr_html_(self):
+            return "<i>drawn</i>"
+
+    predict = Predict("How many?", 1, "Because.", show=[Picture(["raw"])])
+
+    assert "<i>drawn</i>" in predict.static_html()
+
+
 def test_static_forms_fold_the_answer_and_the_evidence():
     figure, ax = plt.subplots()
     ax.set_title("finding")
