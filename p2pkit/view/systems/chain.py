@@ -55,9 +55,7 @@ def block_tree(
     if is_new:
         ax.figure.set(figheight=1.2 + 0.6 * lanes)
     stale = len(shown.keys() - followed)
-    return say(
-        ax, f"{stale} of {len(shown)} blocks are in nobody's chain", "height", ""
-    )
+    return say(ax, f"{stale} of {len(shown)} blocks are stale", "height", "")
 
 
 def tips_in_time(trace: Iterable[Record], ax: Axes | None = None) -> Axes:

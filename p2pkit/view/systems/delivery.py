@@ -20,9 +20,10 @@ MOST_NAMES = 25
 
 
 def buffers(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
-    """Draw each viewer's buffer over time, a row each, and its stalls hatched.
+    """Draw each viewer's buffer over time, a row each, and its stalls.
 
-    A tooth rises when a segment is whole, and runs down as it is played.
+    A tooth rises when a segment is complete, and runs down as it is played. A cross
+    marks the start of each stall, which may be too short for its hatched bar to show.
     """
     rows: dict[str, list[tuple[float, Buffered | Stalled]]] = {}
     for one in trace:
@@ -45,6 +46,7 @@ def buffers(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
             outline += [(x, 0.0), (x, level_s), (x + played_s, level_s - played_s)]
             if isinstance(event, Stalled):
                 ax.barh(y, end_s - at_s, 0.9, x, color=FAILED_COLOR, hatch="///")
+                ax.plot(x, y, "X", color=FAILED_COLOR, mec="white", ms=9, zorder=3)
         tops = [y + 0.45 - 0.9 * level_s / full_s for _, level_s in outline]
         ax.fill_between([x for x, _ in outline], y + 0.45, tops, color=KNOWN, lw=0)
     step = -(-len(names) // MOST_NAMES)
@@ -53,7 +55,7 @@ def buffers(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
     )
     ax.set_ylim(len(names) - 0.5, -0.5)
     ax.spines[["top", "right"]].set_visible(False)
-    return say(ax, "", "seconds", f"buffer (a row is {full_s:.1f} s); hatched: stall")
+    return say(ax, "", "seconds", f"buffer (a row is {full_s:.1f} s); cross: stall")
 
 
 def _level_s(event: Buffered | Stalled) -> float:
