@@ -5,9 +5,9 @@ from statistics import mean
 import pytest
 from msgspec.structs import replace
 
-from p2pkit.classroom.delivery import near_bound, show
+from p2pkit.classroom.delivery import near_bound, piece_times, show
 from p2pkit.classroom.delivery.crowd import Crowd
-from p2pkit.core import LocalProtocolError
+from p2pkit.core import LabError, LocalProtocolError
 from p2pkit.core.libraries import public_key
 from p2pkit.faults import Constant, Link, Partition
 from p2pkit.harness.zoo import WHOLE, without
@@ -216,3 +216,16 @@ def test_a_show_without_end_is_held_in_a_window_and_joined_near_its_edge(way):
     got = [event.number for _, name, event in crowd.events(Buffered) if name == "late"]
     assert got == [17, 18, 19]
     assert [len(one.protocol.spreading.buffer) for one in crowd.nodes] == [16, 16]
+
+
+def test_on_demand_a_lone_viewer_gets_pieces_in_order_at_the_seeders_rate():
+    (arrivals_s,) = piece_times("in-order", viewers=1)
+
+    assert arrivals_s == sorted(arrivals_s)
+    assert 20 < arrivals_s[-1] < 25  # 40 pieces at two a second
+
+
+@pytest.mark.parametrize("arguments", [("newest", 1), ("in-order", 0)])
+def test_on_demand_refuses_an_unknown_selection_and_no_viewers(arguments):
+    with pytest.raises(LabError, match="at least one viewer"):
+        piece_times(*arguments)
