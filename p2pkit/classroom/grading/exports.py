@@ -210,14 +210,17 @@ def feedback_zip(
         one.id: moodle_folder(sheet, one) for one in sheet.students
     } if sheet else {}  # fmt: skip
     files: dict[str, str | bytes] = {}
-    left_out = []
+    left_out, scores = [], dict[str, float]()
     for grade in grades:
         student, label = grade.result.student, grade.entry.label
         page, name = pages[student], f"{slug}_feedback.html"
         is_labeled = label.platform == platform and grade.entry.is_own
         if platform == "gradescope" and label.platform == platform:
-            first = files.setdefault(f"results/{label.number}.json", _results(grade))
-            if first != _results(grade):  # one submission has one score
+            files.setdefault(f"results/{label.number}.json", _results(grade))
+            if (
+                scores.setdefault(label.number, grade.result.earned)
+                != grade.result.earned
+            ):
                 left_out.append(student)
         elif platform in ("", "blackboard"):
             files[f"{student}/{name}"] = page
@@ -236,7 +239,12 @@ def feedback_zip(
             files[f"multi_feedback_{slug}/{label.text}/{name}"] = page
         else:
             left_out.append(student)
-    if left_out:
+    if left_out and platform == "gradescope":
+        notes.append(
+            f"import/{slug}-feedback.zip lacks the grades of {', '.join(left_out)}: "
+            "Gradescope takes one score per submission, so enter theirs by hand"
+        )
+    elif left_out:
         notes.append(
             f"import/{slug}-feedback.zip has nothing for {', '.join(left_out)}, who "
             f"have no submission of their own on {platform.title()}: return their "

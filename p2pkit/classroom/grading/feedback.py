@@ -85,8 +85,8 @@ def _steps(grade: Grade) -> list[str]:
     entry, lines = grade.entry, list(grade.steps)
     if lines and not entry.record.result.refused:
         lines.insert(0, f"the checks gave {entry.record.result.earned:g} points")
-    if others := [one for one in entry.team if one != grade.result.student]:
-        lines.insert(0, f"joint work with {', '.join(others)}")
+    if entry.team:
+        lines.insert(0, f"joint work of {' and '.join(entry.team)}")
     return lines
 
 

@@ -111,7 +111,7 @@ def why_not_visible() -> str:
 
 def _lacking(walls: Sequence[str]) -> str:
     missing = [one for one in WALLS if one not in walls]
-    return f"this machine cannot give its kernel {' and '.join(missing)}"
+    return f"this machine cannot isolate a Jupyter kernel with {' and '.join(missing)}"
 
 
 def _without_repeats(notebook: Any) -> Any:
@@ -197,7 +197,7 @@ def _read(path: Path, walls: tuple[str, ...]) -> VisibleRun:
             return VisibleRun(stopped="its report cannot be read", walls=walls)
         cells = list(ElementTree.fromstring(text).iter("testcase"))
     except (Unreadable, ElementTree.ParseError, ValueError):
-        return VisibleRun(stopped="its kernel ended before it could tell", walls=walls)
+        return VisibleRun(stopped="its kernel ended without a report", walls=walls)
     failures = []
     for number, cell in enumerate(cells, start=1):
         for kind in ("failure", "error"):

@@ -72,7 +72,7 @@ def require_walls(trust: bool) -> None:
     if why:
         reason = (
             f"{why}: student code could read your files and talk to the network. Grade "
-            "on Linux, or in a container or virtual machine of Linux"
+            "on Linux, or in a Linux container or virtual machine"
         )
         if not is_windows:
             reason += (
@@ -94,8 +94,8 @@ def why_no_sandbox() -> str:
             sandbox.load([Cell(1, "a trial", "answer = 1")])
             answered = SandboxSubject(sandbox).value("answer") == 1
     except LabError as error:
-        return f"the sandbox cannot be made here: {error}"
-    return "" if answered else "the sandbox gives no answers here"
+        return f"cannot start the sandbox: {error}"
+    return "" if answered else "the sandbox started but does not respond"
 
 
 class Sandbox:

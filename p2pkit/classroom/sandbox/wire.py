@@ -58,7 +58,7 @@ def dump(value: Any) -> bytes:
     try:
         return _encode(_flat(value, MAX_DEPTH))
     except (UnicodeEncodeError, msgspec.MsgspecError, RecursionError) as error:
-        reason = f"it cannot be handed over: {error}"
+        reason = f"the value cannot be sent to the grader: {error}"
         raise NotPlain(reason) from None
 
 
@@ -89,7 +89,7 @@ def _flat(value: Any, depth: int) -> Any:
         if isinstance(value, base):
             return write(value, depth - 1)
     name = clipped_name(kind)
-    reason = f"a {name} cannot be handed over: return plain values"
+    reason = f"a {name} cannot be sent to the grader: return plain values"
     raise NotPlain(reason)
 
 
