@@ -80,19 +80,21 @@ class Class:
             self.sheets[slug] = roster_in(lab.gradebook, column)
 
     def collect(
-        self, paths: Sequence[Path], unpack_into: Path
+        self, paths: Sequence[Path], unpack_into: Path, only: Sequence[str] = ()
     ) -> tuple[list[Work], Collection]:
         """Return the work in some downloads, and the collection with its remarks."""
         from p2pkit.classroom.grading.submissions import Collection, Register, names_in
 
         settings = self.settings
+        for slug in only:
+            self.course.source(slug)  # raises for an unknown lab
         names = names_in(settings.names, self.roster) if settings.names else {}
         collection = Collection(
             self.slugs, Register(self.roster, names, self.sheets), unpack_into,
             settings.platform, settings.zone,
         )  # fmt: skip
         teams = {slug: settings.lab(slug).pairs or () for slug in self.slugs}
-        return collection.collect(paths, teams), collection
+        return collection.collect(paths, teams, only), collection
 
 
 def line_of(remark: Remark) -> str:

@@ -73,6 +73,10 @@ def grade(
     roster: RosterFile = None,
     column: Column = "",
     names: NamesFile = None,
+    lab: Annotated[
+        list[str] | None,
+        typer.Option("--lab", metavar="LAB", help="Grade only this lab; repeatable."),
+    ] = None,
     overrides: Annotated[
         Path | None,
         path_option("--overrides", "FILE", "Table of points and comments set by hand."),
@@ -102,10 +106,12 @@ def grade(
         fail(f"{out} holds no grades yet: name the submissions to grade")
     by_hand_path = _overrides_path(settings.overrides, out)
     by_hand = overrides_in(by_hand_path, group.slugs, group.ids) if by_hand_path else {}
-    works, found = group.collect(submissions or (), out / "unpacked")
+    works, found = group.collect(submissions or (), out / "unpacked", lab or ())
     if submissions and not works and not found.remarks:
         places = printable(", ".join(map(str, submissions)))
-        fail(f"nothing to grade in {places}: it holds no files")
+        fail(
+            f"nothing to grade in {places}: it holds no notebooks{' of that lab' * bool(lab)}"
+        )
     if works and visible and not trust and (why := why_not_visible()):
         caveats.append(f"notebooks are graded, but not run from top to bottom: {why}")
         visible = False

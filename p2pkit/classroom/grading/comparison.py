@@ -93,12 +93,21 @@ def _page(
         yield f'<h2 id="p{number}">{title}</h2><div class="pair">'
         for name, other in ((pair.one, pair.other), (pair.other, pair.one)):
             shared = shared_lines(normal[name], normal[other], stub)
-            text = "".join(
-                f"<mark>{escape(line)}</mark>" if at in shared else f"{escape(line)}\n"
-                for at, line in enumerate(normal[name].split("\n"), start=1)
-            )
+            text = "".join(_excerpt(normal[name], shared))
             yield f"<div><h3>{escape(name)}</h3><pre>{text}</pre>"
-            yield "<details><summary>As submitted, with comments</summary>"
+            yield "<details><summary>All the code, as submitted</summary>"
             yield f"<pre>{escape(sources[name])}</pre></details></div>"
         yield "</div>"
     yield "</body></html>\n"
+
+
+def _excerpt(source: str, shared: set[int]) -> Iterator[str]:
+    """Yield the shared lines, highlighted, with the lines next to them."""
+    shown = {number + step for number in shared for step in (-1, 0, 1)}
+    for number, line in enumerate(source.split("\n"), start=1):
+        if number in shared:
+            yield f"<mark>{escape(line)}</mark>"
+        elif number in shown:
+            yield f"{escape(line)}\n"
+        elif number - 1 in shown:
+            yield "...\n"

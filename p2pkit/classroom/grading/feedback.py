@@ -12,7 +12,7 @@ from html import escape
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.results import CaseResult, CellNote, CheckResult, Result
 from p2pkit.classroom.grading.visible import VisibleRun
-from p2pkit.classroom.labs.check import Check
+from p2pkit.classroom.labs.check import Check, earned
 from p2pkit.classroom.labs.lab import Lab
 from p2pkit.classroom.labs.telling import prose, told_html
 from p2pkit.harness import Chart, Exchange, Finding, Overlay, Picture, Verdict
@@ -126,9 +126,10 @@ def _check(check: Check, result: CheckResult) -> Iterator[str]:
             points = round(check.points * case.verdict.share, 2)
             yield told_html(check, _drawable(case.verdict), points)
     if len(result.cases) > 1:
+        points = earned(result.points, *(one.verdict for one in result.cases))
         yield (
             "<p>The weaker of the visible and the hidden case counts: "
-            f"<b>{result.earned:g} of {result.points:g} points</b>.</p>"
+            f"<b>{points:g} of {result.points:g} points</b>.</p>"
         )
 
 

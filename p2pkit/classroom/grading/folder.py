@@ -14,6 +14,7 @@ from p2pkit.classroom.grading import exports, spreadsheets
 from p2pkit.classroom.grading.batch import Outcome
 from p2pkit.classroom.grading.feedback import feedback_html
 from p2pkit.classroom.grading.gradebook import Entry, Grade, Gradebook, grade_of
+from p2pkit.classroom.grading.notebooks import Unreadable, content, digest
 from p2pkit.classroom.grading.overrides import Overrides
 from p2pkit.classroom.grading.results import replace_file
 from p2pkit.classroom.grading.settings import Settings
@@ -64,6 +65,12 @@ class GradesFolder:
                 self.notes.append(
                     f"{student}.{slug}: removed, since {entry.label.text} no longer "
                     "counts for this student"
+                )
+            elif work is not None and work.is_mixed and _differs(entry, work):
+                del keys[student, slug]
+                self.notes.append(
+                    f"{student}.{slug}: kept the earlier grade, since this download "
+                    f"holds several labs; to replace it, pass --lab {slug}"
                 )
             elif work is not None and _is_preferred(entry, work, is_seen):
                 del keys[student, slug]
@@ -138,6 +145,13 @@ class GradesFolder:
 
     def _write(self, name: str, data: bytes) -> None:
         replace_file(self.place / name, data)
+
+
+def _differs(entry: Entry, work: Work) -> bool:
+    try:
+        return digest(content(work.submission.path)) != entry.record.result.content
+    except Unreadable:
+        return True
 
 
 def _is_preferred(entry: Entry, work: Work, is_seen: bool) -> bool:

@@ -8,16 +8,21 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from p2pkit.classroom.lab_files.tables import plain_word, tables_in
+from p2pkit.classroom.lab_files.tables import plain_word, plain_words, tables_in
 from p2pkit.classroom.labs import find
 from p2pkit.core import LabError
 
 COLUMNS = ("student", "lab", "check", "points", "adjust", "late_days", "comment")
 
+IGNORED = "ignored"
+"""Columns for the teacher's own use. Others are refused, as they may be misspelled."""
+
 HEADINGS = {plain_word(one): one for one in COLUMNS} | {
     "id": "student", "studentid": "student", "comments": "comment",
     "adjustment": "adjust", "dayslate": "late_days",
-}  # fmt: skip
+} | dict.fromkeys(
+    plain_words("name fullname firstname lastname email note notes remarks"), IGNORED
+)  # fmt: skip
 
 NUMBER = re.compile(r"[+-]?(\d+([.,]\d{1,2}0*)?|[.,]\d{1,2})")
 """At most two decimals, so that a separator of thousands is never taken for a point."""
@@ -58,7 +63,7 @@ def overrides_in(
     rows, at = tables[0]
     columns = [HEADINGS.get(plain_word(one), "") for one in rows[at]]
     for heading, column in zip(rows[at], columns, strict=True):
-        if heading and (not column or columns.count(column) > 1):
+        if heading and column != IGNORED and (not column or columns.count(column) > 1):
             reason = (
                 f"{path}: the heading {heading!r} is unknown or repeated; use "
                 f"{', '.join(COLUMNS)}"

@@ -222,34 +222,36 @@ def names_in(path: Path, roster: Roster | None = None) -> Names:
         return cell.casefold() in ids if roster else bool(STUDENT.fullmatch(cell))
 
     def score(rows: list[list[str]]) -> tuple[int, int]:
-        seconds = [row[1] for row in rows if len(row) > 1 and row[1]]
-        return sum(map(is_id, seconds)), len(seconds)
+        wide = [row for row in rows if sum(map(bool, row)) > 1]
+        return sum(any(map(is_id, row)) for row in wide), len(wide)
+
+    def is_heading(row: list[str]) -> bool:
+        words = [plain_word(one) for one in row[:2] if one.casefold() not in ids]
+        return len(words) == 2 and bool(
+            words[0] in NAMED_ID or words[1] in NAMED_ID | NAMED_OTHERWISE
+        )
 
     rows = max(tables_in(path), key=score, default=[])
-    headers = [
-        number for number, row in enumerate(rows, start=1)
-        if len(row) > 1 and plain_word(row[1]) in NAMED_ID | NAMED_OTHERWISE
-        and row[1].casefold() not in ids
-    ]  # fmt: skip
+    headings = next(filter(is_heading, rows), [])
+    is_swapped = bool(headings) and plain_word(headings[1]) not in NAMED_ID and (
+        plain_word(headings[0]) in NAMED_ID
+    )  # fmt: skip
     found: dict[str, tuple[str, ...]] = {}
-    for number, row in enumerate(rows, start=1):
-        if number in headers or not any(row) or row[0].startswith("#"):
+    for number, cells in enumerate(rows, start=1):
+        is_title = bool(headings) and number <= rows.index(headings)
+        is_title = is_title and not any(map(is_id, cells[1:]))
+        if is_title or not any(cells) or cells == headings or cells[0].startswith("#"):
             continue
-        students = [one for one in row[1:] if one]
-        if headers and number < headers[0] and not any(map(is_id, students)):
-            continue  # a title
-        if headers:  # other columns are the teacher's notes
-            columns = zip(rows[headers[0] - 1][1:], row[1:], strict=False)
-            students = [
-                cell for heading, cell in columns
-                if cell and (is_id(cell) or cell == row[1] or not heading)
-                and plain_word(heading) not in ("note", "notes", "comment")
-            ]  # fmt: skip
+        row = [*cells[1::-1], *cells[2:]] if is_swapped else cells
+        # Further columns with a heading hold ids or the teacher's notes.
+        students = [
+            one for at, one in enumerate(row[1:], start=1)
+            if one and (at == 1 or at >= len(headings) or (roster and is_id(one))
+                        or plain_word(headings[at]).startswith("id"))
+        ]  # fmt: skip
         where = f"{path}, row {number}"
-        if not students:
-            reason = (
-                f"{where}: {row[0]!r} has no id; write the name, a comma and the id"
-            )
+        if not students or not row[0]:
+            reason = f"{where} needs a name and an id, with a comma between them"
             raise LabError(reason)
         for one in students:
             if not is_id(one):
@@ -260,7 +262,6 @@ def names_in(path: Path, roster: Roster | None = None) -> Names:
         if found.setdefault(key_of(row[0]), assigned) != assigned:
             reason = f"{where}: {row[0]!r} has another id in an earlier row; remove one"
             raise LabError(reason)
-    found.pop("", None)
     return found
 
 

@@ -65,6 +65,7 @@ class Work(NamedTuple):
     label: Label
     submitted: datetime | None = None
     is_own: bool = True  # false if it counts through a partner or a group
+    is_mixed: bool = False  # from an assignment to which many submitted several labs
 
 
 class _Candidate(NamedTuple):
@@ -114,12 +115,20 @@ class Collection:
         self._files = Files(unpack_into)
         self.remarks = self._files.remarks
         self.seen: set[tuple[str, str]] = set()  # lab and label, assigned or not
-        self.unassigned: list[Path] = []
+        self._labs: dict[Path | None, dict[str, set[str]]] = {}  # labels, by download
         self._candidates: dict[Path, list[_Candidate]] = {}
         self._order = 0  # of the path that is being read
 
-    def collect(self, paths: Sequence[Path], teams: Teams | None = None) -> list[Work]:
-        """Return the work in notebooks, archives and folders, sorted by student."""
+    def collect(
+        self,
+        paths: Sequence[Path],
+        teams: Teams | None = None,
+        only: Sequence[str] = (),
+    ) -> list[Work]:
+        """Return the work in notebooks, archives and folders, sorted by student.
+
+        `only` names the labs to collect; by default each download's own.
+        """
         parents = Counter(one.absolute().parent for one in paths)
         for self._order, path in enumerate(paths):
             if os.path.lexists(path):
@@ -127,11 +136,35 @@ class Collection:
             else:
                 self._remark(path, "there is no such file or folder")
         groups: dict[tuple[str, str], list[_Candidate]] = defaultdict(list)
-        for one in (one for each in self._candidates.values() for one in each):
+        for one in self._of_assignment(only):
             submission = one.work.submission
             groups[submission.student.casefold(), submission.slug].append(one)
         works = [work for key in sorted(groups) for work in self._chosen(groups[key])]
         return _shared(works, teams or {})
+
+    def _of_assignment(self, only: Sequence[str]) -> Iterator[_Candidate]:
+        """Yield the candidates without labs that few students added to an assignment.
+
+        Otherwise an old or future lab in a student's zip would change that lab's grade.
+        """
+        wanted: dict[Path | None, set[str]] = {}
+        for folder, labs in self._labs.items():
+            least = max(map(len, labs.values())) / 2 if folder else 0
+            common = {slug for slug, labels in labs.items() if len(labels) > least}
+            wanted[folder] = {*only} or common
+            self.seen |= {
+                (it, one) for it in wanted[folder] for one in labs.get(it, ())
+            }
+        for path, candidates in self._candidates.items():
+            work, slug = candidates[0].work, candidates[0].work.submission.slug
+            folder = candidates[0].folder if work.label.platform else None
+            is_mixed = bool(folder and not only and len(wanted[folder]) > 1)
+            if slug in wanted[folder]:
+                for one in candidates:
+                    yield one._replace(work=one.work._replace(is_mixed=is_mixed))
+            elif not only:
+                why = f"this download is for {', '.join(sorted(wanted[folder]))}"
+                self._remark(path, f"left out: {why}; to grade it, pass --lab {slug}")
 
     def _named(self, path: Path, *, has_siblings: bool) -> None:
         """Read a path from the command line: a whole download, or one submission."""
@@ -249,7 +282,9 @@ class Collection:
                     self._remark(file, oddity(file) or "not a notebook (.ipynb)")
         if not notebooks:
             return
-        self.seen |= {(slug, label.text) for _, slug in notebooks.values()}
+        labs = self._labs.setdefault(folder.absolute() if label.platform else None, {})
+        for _, slug in notebooks.values():
+            labs.setdefault(slug, set()).add(label.text)
         if is_stranger and not self.register.roster:
             self._unassign(path, label, "its notebooks are in subfolders")
             return
@@ -354,7 +389,6 @@ class Collection:
     def _unassign(self, path: Path, label: Label, why: str) -> None:
         line = io.StringIO()
         csv.writer(line, lineterminator="").writerow([label.text, "ID"])
-        self.unassigned.append(path)
         self._remark(path, f"unassigned: {why}; add to --names: {line.getvalue()}")
 
     def _remark(self, path: Path, sentence: str) -> None:

@@ -116,9 +116,9 @@ def wraps(subject, case):
     pairs = [(low, high), (high, low)]
     found = [subject.call("clockwise", *pair, size) for pair in pairs]
     finding = ask(
-        f"the steps from {low} to {high} and back on a ring of {size}",  # the property
+        "the steps to a key and back",  # also shown for hidden cases: put no sizes here
         found == expected,
-        str(expected),
+        f"{expected} between {low} and {high} on a ring of {size}",
         str(found),
         "use the remainder operator",  # the hint
     )

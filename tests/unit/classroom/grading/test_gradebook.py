@@ -138,6 +138,17 @@ def test_an_old_download_does_not_replace_a_later_attempt(tmp_path: Path) -> Non
     assert graded(tmp_path, ("ada", "x", 1, 10)) == {"ada": 90}
 
 
+def test_a_download_with_several_labs_replaces_no_grade(tmp_path: Path) -> None:
+    graded(tmp_path, ("ada", "x", 1, 90))
+    (tmp_path / "new").write_text("{}")
+    label = Label("canvas", "x")
+    work = Work(Submission(tmp_path / "new", "ada", SLUG), label, is_mixed=True)
+    folder = GradesFolder(Settings(out=tmp_path), None, {}, {})
+
+    assert folder.reconcile([work], {(SLUG, "x")}) == []
+    assert folder.reconcile([work._replace(is_mixed=False)], {(SLUG, "x")}) != []
+
+
 def test_grades_of_the_first_release_are_kept(tmp_path: Path) -> None:
     stored = Path(__file__).parents[4] / "labs/source/stored-0.1.0/grades/grades.json"
     shutil.copy(stored, tmp_path)

@@ -199,6 +199,25 @@ def test_a_label_matches_exactly_or_is_unassigned(
     assert [one.sentence[:10] for one in remarks] == ["unassigned"] * (not expected)
 
 
+def test_another_lab_in_one_submission_is_left_out(tmp_path: Path) -> None:
+    names = [f"x_{n}_9_lab1_gossip.ipynb" for n in (1, 2)] + [f"x_1_8_{NOTEBOOK}"]
+
+    works, remarks = found([handed_in(tmp_path, *names)], SLUGS)
+
+    assert [one.slug for one in works] == ["lab1_gossip"] * 2
+    assert remarks[0].sentence.endswith("to grade it, pass --lab lab0_wire")
+
+
+@pytest.mark.parametrize(
+    "table",
+    ["A_7,anna", "Fixes\n\nname;id;remarks\nA_7;ANNA;asked", "id,name\nanna,A_7"],
+)
+def test_a_table_of_names_as_people_write_it(tmp_path: Path, table: str) -> None:
+    place = handed_in(tmp_path, f"A_7_assignsubmission_file/{NOTEBOOK}")
+
+    assert students(place, register(tmp_path, LOGINS, names=table)) == ["anna"]
+
+
 def test_a_namesake_who_is_not_on_the_roster_replaces_no_work(tmp_path: Path) -> None:
     names = [f"Anna Novak_{n}_assignsubmission_file/{NOTEBOOK}" for n in (701, 702)]
 
