@@ -109,9 +109,8 @@ def grade(
     works, found = group.collect(submissions or (), out / "unpacked", lab or ())
     if submissions and not works and not found.remarks:
         places = printable(", ".join(map(str, submissions)))
-        fail(
-            f"nothing to grade in {places}: it holds no notebooks{' of that lab' * bool(lab)}"
-        )
+        wanted = " or ".join(lab or ["any lab"])
+        fail(f"nothing to grade in {places}: found no notebook of {wanted}")
     if works and visible and not trust and (why := why_not_visible()):
         caveats.append(f"notebooks are graded, but not run from top to bottom: {why}")
         visible = False

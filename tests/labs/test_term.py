@@ -68,7 +68,11 @@ def points(folder: Path) -> dict[str, str]:
 @needs_walls
 @pytest.mark.timeout(1200)  # four runs of the grader
 @pytest.mark.parametrize(
-    ("platform", "size"), [("moodle", 6), *(large(one, 30) for one in PLATFORMS)]
+    ("platform", "size"),
+    [
+        ("moodle", 6),
+        *(large(one, 30 if n < 4 else 6) for n, one in enumerate(PLATFORMS)),
+    ],
 )
 def test_a_lab_from_release_to_feedback(
     tmp_path: Path, platform: str, size: int

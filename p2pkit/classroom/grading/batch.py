@@ -1,4 +1,4 @@
-"""Batches: many submissions, some at a time, each in a process of its own.
+"""Grade many submissions in parallel, each in a process of its own.
 
 What is graded is kept at once, so a batch that is killed goes on where it was; and
 whatever a submission does to the process that grades it, the others are graded.
@@ -116,7 +116,7 @@ def _ear_for_interrupts() -> Iterator[socket.socket]:
     """Yield a socket that becomes readable after Ctrl-C.
 
     An exception that a signal handler raises is lost if it strikes in a finalizer, and
-    those of ended processes run here all the time: so the handler only tells.
+    those of ended processes run here all the time: so the handler only signals.
     """
     ear, mouth = socket.socketpair()
     with ear, mouth:

@@ -1,4 +1,4 @@
-"""The grader: from a file to a result."""
+"""Grade one submission: restore it, load it into the sandbox, and run every check."""
 
 from __future__ import annotations
 
@@ -40,16 +40,12 @@ from p2pkit.classroom.sandbox.wire import CellReport
 from p2pkit.core import LabError
 from p2pkit.harness import StudentError, Verdict
 
-# Examining: all checks of a lab, seen and hidden, on code in the sandbox.
-
 TOGETHER = Limits(cpu_s=60, memory_bytes=512 * MIB, reply_s=240.0)
-"""Those of a process that holds all nodes of a visible case."""
+"""The limits of a process that holds all nodes of a visible case."""
 
-
-# Trying out: the submission's cells are run once, to see which of them can be.
 
 TRIAL = Limits(cpu_s=10, memory_bytes=256 * MIB, reply_s=60.0)
-"""Those of the process that tries all cells, one after the other."""
+"""The limits of the process that runs all cells once, to find those that fail."""
 
 
 class Policy(msgspec.Struct, frozen=True):
@@ -59,7 +55,7 @@ class Policy(msgspec.Struct, frozen=True):
     # Whether each student was given a notebook of their own; if not, all have the
     # parameters of the generic one
     personal: bool = False
-    # Whether to run student code without walls, where there are none
+    # Whether to run student code without the sandbox
     trust: bool = False
     limits: Limits = Limits()  # those of each process
     # Those of the process that tries all cells out, and of one that holds all nodes of
@@ -92,8 +88,8 @@ class Grader:
     ) -> Result:
         """Return the result of a submission whose file holds `data`.
 
-        `submission`: whose it is. `data`: the content of its file. `progress`: is told
-        the number of each check, before it is made.
+        `submission`: whose it is. `data`: the content of its file. `progress`: called
+        with the id of each check before it runs.
         """
         try:
             holder = self.holder(submission, data)
@@ -112,8 +108,8 @@ class Grader:
     def restore(self, student: str, data: bytes) -> Restored:
         """Return a submission as it is examined.
 
-        Raises `Unreadable` if it is none of this lab, or was released otherwise than we
-        grade.
+        Raises `Unreadable` if it is not a notebook of this lab, or is a personal one
+        that the policy does not expect.
         """
         submitted = notebooks.notebook(data)
         if not self.policy.personal:
@@ -385,7 +381,7 @@ class Examiner:
 
 
 def sound(data: Any, seed: int) -> Verdict:
-    """Return a verdict that came out of the sandbox, if it is one."""
+    """Decode and validate a verdict that came out of the sandbox."""
     try:
         verdict = msgspec.json.decode(data, type=Verdict)
     except (msgspec.MsgspecError, TypeError, ValueError):
@@ -416,7 +412,7 @@ LABS = ROOM.partition(".")[2].replace(".", os.sep)
 """Where in it the labs are, each a folder or a file."""
 
 ASIDE = ("cli", "view")
-"""Rooms that decide no grade: commands and drawings."""
+"""Packages that affect no grade: commands and drawings."""
 
 
 def digest(slug: str) -> bytes:
@@ -459,8 +455,8 @@ def _of(paths: Iterable[str], root: Path) -> bytes:
     return total.digest()
 
 
-# As this module is loaded, and so of the code that is loaded with it, not of what
-# somebody writes while a batch goes on. Processes that are forked for it inherit it.
+# Computed at import, so it describes the code that is loaded even if files change
+# during a batch. Forked processes inherit it.
 SHARED = of_all_labs()
 
 MAX_FATAL = 5
@@ -534,10 +530,8 @@ def _note(report: CellReport, title: str) -> CellNote:
     return CellNote(report.cell, title, problem, lines, printed)
 
 
-# Openings: for whom a notebook that was handed in had been released.
-#
-# What its open cell says decides no grade, since anybody can write there. It tells the
-# grader of a mistake: that a class is graded otherwise than its labs were released.
+# The cell that opens a lab names the student it was released for. Students can edit it,
+# so it identifies no one; it reveals a wrong secret or a borrowed notebook.
 
 OPENED = re.compile(
     r'\.open\(globals\(\),\s*student="([\w.@\'+-]{0,64})",\s*ticket="(\w{1,64})"\)'

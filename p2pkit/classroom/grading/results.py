@@ -20,7 +20,7 @@ class CaseResult(msgspec.Struct, frozen=True):
     """One examination, and all that is needed to repeat it: the journal of a score."""
 
     hidden: bool  # whether the student has not seen this case
-    seed: int  # where all its chance begins
+    seed: int  # seeds all its randomness
     given: dict[str, Any]  # its sizes and faults
     verdict: Verdict  # what was found
     # Calls of the student's code, and processes it ran in
@@ -73,7 +73,7 @@ class Result(msgspec.Struct, frozen=True):
     earned: float = 0.0
     checks: tuple[CheckResult, ...] = ()  # in teaching order
     cells: tuple[CellNote, ...] = ()  # of cells that printed or failed
-    # What was found about the notebook and its code, for whoever grades
+    # What was found about the notebook and its code, for the teacher and the student
     notes: tuple[str, ...] = ()
     refused: str = ""  # why nothing was graded; else empty
 
@@ -98,7 +98,7 @@ class Record(msgspec.Struct, frozen=True):
 
 
 class Store:
-    """The folder of records of one run of grading, and of its interrupted beginnings.
+    """The journal: one record per submission, which lets an interrupted run resume.
 
     `folder`: where records are.
     """

@@ -82,7 +82,7 @@ def run_visible(
 
     `notebook`: with the lab's own cells as they were released. `limit_s`: seconds for
     all of it. `package`: of the lab, where the kit does not have it. `trust`: whether
-    to run it where a wall is missing as well.
+    to run it even if it cannot be fully isolated.
     """
     with _folder() as place:
         put_beside(package, place)
@@ -100,8 +100,8 @@ def run_visible(
 def why_not_visible() -> str:
     """Return why notebooks cannot be run here; an empty string if they can.
 
-    The walls are put up for a command that does nothing: no setting of a system tells
-    beforehand whether it will grant them.
+    This isolates a command that does nothing, since no system setting predicts whether
+    isolation will succeed.
     """
     with _folder() as place:
         _run(command_for([sys.executable, "-c", ""]), place, LIMIT_S)

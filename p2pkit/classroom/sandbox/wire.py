@@ -40,7 +40,7 @@ _encode = msgspec.msgpack.Encoder().encode
 
 
 class NotPlain(TypeError):
-    """A value cannot be handed over: the sentence says why."""
+    """A value cannot be sent between grader and sandbox; the message says why."""
 
 
 def dump(value: Any) -> bytes:
