@@ -162,6 +162,7 @@ browser: env
 docs: $(VENV)/.docs
 	$(BIN)/python -m docs.book.execute
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict
+	$(BIN)/pytest -m site tests/site
 
 bench: $(VENV)/.bench
 	$(BIN)/python -m benchmarks $(ARGS)

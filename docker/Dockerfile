@@ -2,31 +2,33 @@
 # BASE is any Debian image with Python 3.11 or newer and its venv module.
 ARG BASE=python:3.11-slim-bookworm
 
-# The libraries, in a stage of their own: changing a lecture does not reinstall them.
-FROM ${BASE} AS libraries
+FROM ${BASE} AS pip
 WORKDIR /src
 COPY pyproject.toml constraints.txt ./
 COPY docker/wheelhouse ./docker/wheelhouse
 ENV PIP_CONSTRAINT=/src/constraints.txt PIP_FIND_LINKS=/src/docker/wheelhouse \
     PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1
 ARG PIP_NO_INDEX=0
-RUN python3 -m venv /opt/p2pkit \
-    && python3 -c "import tomllib; \
+RUN python3 -m venv /opt/p2pkit
+
+# The libraries, in a stage of their own: changing a lecture does not reinstall them.
+FROM pip AS libraries
+RUN python3 -c "import tomllib; \
 project = tomllib.load(open('pyproject.toml', 'rb'))['project']; \
 extras = 'view notebook capture clients fast student dask'.split(); \
 every = sum((project['optional-dependencies'][e] for e in extras), project['dependencies']); \
 print(*(one for one in every if not one.startswith('p2pkit')), sep='\n')" > requirements.txt \
-    && /opt/p2pkit/bin/pip install --no-compile -r requirements.txt \
+    && /opt/p2pkit/bin/pip install -q --no-compile -r requirements.txt \
     && { /opt/p2pkit/bin/python -m compileall -qq -j 0 -x '/tests/' /opt/p2pkit/lib || true; }
 
 # The wheel holds the lectures and the released labs, and none of labs/source.
-FROM libraries AS wheel
+FROM pip AS wheel
 COPY README.md LICENSE ./
 COPY p2pkit ./p2pkit
 COPY notebooks ./notebooks
 COPY labs ./labs
 COPY docs ./docs
-RUN /opt/p2pkit/bin/pip wheel --no-deps --wheel-dir /dist .
+RUN /opt/p2pkit/bin/pip wheel -q --no-deps --wheel-dir /dist .
 
 FROM ${BASE}
 # iproute2 and nftables build NATs, tshark dissects packets, acl shares the work folder.
@@ -40,7 +42,7 @@ RUN apt-get update -qq \
     && install -d -m 1777 /student /student/p2pkit-course
 COPY --from=libraries /opt/p2pkit /opt/p2pkit
 COPY --from=wheel /dist /dist
-# Without an index, this also proves that the first stage installed all requirements.
+# Without an index, this also proves that the libraries are complete.
 RUN for wheel in /dist/*.whl; do \
         /opt/p2pkit/bin/pip install -q --no-cache-dir --no-index "${wheel}[student,dask]"; \
     done && rm -r /dist

@@ -1,32 +1,70 @@
-"""The one place that tells the order to read the lectures in has them all."""
+"""The reading order has every lecture, and the student's copy keeps its promises."""
 
-from __future__ import annotations
-
+import ast
+import json
+import posixpath
 import re
 from itertools import pairwise
-from pathlib import Path
 
-ROOT = Path(__file__).parents[2]
-NAMES = {one.stem for one in (ROOT / "notebooks").glob("*.ipynb")}
+from p2pkit.classroom.course import LINK, PARTS, student_files
+from tests.notebooks.lectures import LECTURES, ROOT, cells
 
-
-def table() -> list[str]:
-    text = (ROOT / "docs/lectures.md").read_text("utf-8")
-    return re.findall(r"^\| `(\w+)\.ipynb` \|", text, re.MULTILINE)
-
-
-def test_every_lecture_is_listed_once() -> None:
-    assert sorted(table()) == sorted(NAMES)
+ORDER = [name for names in PARTS.values() for name in names]
+PROSE = {
+    one.stem: "\n".join(cell.source for cell in cells(one, "markdown"))
+    for one in LECTURES
+}
 
 
-def test_each_lecture_leads_to_the_next() -> None:
-    texts = {
-        name: (ROOT / f"notebooks/{name}.ipynb").read_text("utf-8") for name in NAMES
-    }
-    ends = {
-        name: text.partition("## Where to go next")[2] for name, text in texts.items()
-    }
+def test_every_lecture_has_one_place():
+    assert sorted(ORDER) == sorted(PROSE)
 
-    assert [
-        one for one, after in pairwise(table()) if f"]({after}.ipynb)" not in ends[one]
-    ] == []
+
+def test_the_overview_lists_the_titles_in_order():
+    page = (ROOT / "docs/lectures.md").read_text("utf-8")
+    rows = re.findall(r"(?m)^\| (\d+) \| \[(.*)\]\(\.\./notebooks/(\w+)\.ipynb\)", page)
+
+    assert rows == [
+        (str(number), PROSE[name].partition("\n")[0].removeprefix("# "), name)
+        for number, name in enumerate(ORDER, start=1)
+    ]
+
+
+def test_the_syllabus_has_every_lecture_and_lab():
+    page = (ROOT / "docs/syllabus.md").read_text("utf-8")
+    names = [one.name for one in (*LECTURES, *ROOT.glob("labs/lab*.ipynb"))]
+
+    assert [name for name in names if f"/{name})" not in page] == []
+
+
+def test_each_lecture_leads_to_the_next():
+    ends = {name: PROSE[name].partition("## Where to go next")[2] for name in ORDER}
+
+    assert [a for a, b in pairwise(ORDER) if f"]({b}.ipynb)" not in ends[a]] == []
+
+
+def test_prerequisites_come_earlier():
+    for at, name in enumerate(ORDER):
+        (line,) = re.findall(r"\*\*Prerequisites:\*\*.*", PROSE[name])
+
+        assert {*re.findall(r"\]\((\w+)\.ipynb", line)} <= {*ORDER[:at]}, name
+
+
+def test_the_students_copy_has_no_outputs_checks_or_dead_links():
+    files = student_files(ROOT, with_labs=True)
+    lectures = [name for name in files if name.startswith("lectures/")]
+
+    assert lectures == sorted(lectures)
+    assert len(lectures) == len(ORDER)
+    for name in lectures:
+        for cell in json.loads(files[name])["cells"]:
+            source = "".join(cell["source"])
+            assert not cell.get("outputs")
+            assert "NBVAL" not in source
+            assert "<!-- check" not in source
+            if cell["cell_type"] == "code":
+                nodes = ast.walk(ast.parse(source))
+                assert not any(isinstance(node, ast.Assert) for node in nodes), name
+            for link in LINK.findall(source) if cell["cell_type"] == "markdown" else ():
+                target = posixpath.join(posixpath.dirname(name), link)
+                assert posixpath.normpath(target) in files, name
