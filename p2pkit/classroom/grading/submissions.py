@@ -221,6 +221,9 @@ class Collection:
                 or ILIAS_FOLDER.fullmatch(path.name)
             ):
                 self._scan(path, self._files.entries(path), depth + 1)
+            elif len(self._labels(self._files.entries(path))) > 1:
+                why = "it looks like a whole download: name it on the command line"
+                self._remark(path, f"unassigned: {why}")
             else:  # a stranger among students; its contents must not name its owner
                 self._take(path, _plain(path), folder, is_stranger=True)
 
