@@ -24,15 +24,19 @@ from p2pkit.view.picture import EDGE_COLOR, Dot, Line, Picture
 
 STATIC = Path(__file__).parent / "static"
 
+PICTURE_FILES = ("30_stage.js", "50_dom.js", "85_picture.js")
+"""The parts of the module that a still picture needs."""
+
 
 @cache
-def module() -> str:
-    """Return the whole ES module, about 230 KB. Needs pyvis.
+def module(*names: str) -> str:
+    """Return the ES module, about 300 KB, or only the files named. Needs pyvis.
 
     Its exports: `mount(element, port)`, `pagePort(token)`, `filePort(opening)`, and
     as default what anywidget calls: `initialize` and `render`.
     """
-    parts = [path.read_text("utf-8") for path in sorted(STATIC.glob("*.js"))]
+    paths = [STATIC / name for name in names] or sorted(STATIC.glob("*.js"))
+    parts = [path.read_text("utf-8") for path in paths]
     return "\n".join([f'const LIBRARY = "{library()}";', *parts])
 
 
@@ -50,19 +54,21 @@ def library() -> str:
     return base64.b64encode(gzip.compress(script, mtime=0)).decode()
 
 
-def page(start: str, policy: str, nonce: str, opening: str = "null") -> str:
+def page(
+    start: str, policy: str, nonce: str, opening: str = "null", *files: str
+) -> str:
     """Return a whole HTML page around the module.
 
     `start`: a statement of JavaScript: what to show in the page's body. `policy`: the
     page's Content-Security-Policy. `nonce`: what the policy lets scripts carry.
-    `opening`: what a saved page shows, as JSON.
+    `opening`: what a saved page shows, as JSON. `files`: as for `module`.
     """
     parts = {
         "POLICY": policy,
         "STYLE": style(),
         # "<" would let a name end the script element it stands in.
         "OPENING": opening.replace("<", "\\u003c"),
-        "MODULE": module(),
+        "MODULE": module(*files),
         "START": start,
         "NONCE": nonce,
     }
@@ -86,7 +92,8 @@ def write_page(model: dict[str, Any]) -> str:
     """Return a whole HTML page that shows a picture and asks no other machine."""
     nonce = "p2pkit"
     rules = policy(nonce, connect="'none'")
-    return page("showPicture(document.body, opening)", rules, nonce, json.dumps(model))
+    start = "showPicture(document.body, opening)"
+    return page(start, rules, nonce, json.dumps(model), *PICTURE_FILES)
 
 
 # Pictures as vis-network's data: the one door to pyvis, as a model builder only.

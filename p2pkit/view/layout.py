@@ -37,6 +37,9 @@ Places = dict[str, Place]
 MOST_IN_LAYERS = 40
 """Nodes up to which a tree is drawn in layers; a larger one in rings is not so wide."""
 
+TREE_SHARE = 0.75
+"""Share of the nodes that a broadcast tree must reach before it decides the layout."""
+
 LOOP_SHARE = 0.7
 """Share of nodes linked to the next by name from which names go round a circle: a
 small world keeps most of these links, a random graph has hardly any."""
@@ -77,7 +80,18 @@ def choose(graph: Overlay) -> str:
     if "bucket" in kinds or not graph.edges:
         return "circle"
     in_layers = "tree" if len(graph) <= MOST_IN_LAYERS else "radial"
-    return in_layers if EAGER in kinds else _by_shape(graph, in_layers)
+    has_tree = EAGER in kinds and _has_tree(graph)
+    return in_layers if has_tree else _by_shape(graph, in_layers)
+
+
+def _has_eager(shown: Any) -> bool:
+    return isinstance(shown, Scene) and any(edge[2] == EAGER for edge in shown.edges)
+
+
+def _has_tree(graph: Overlay) -> bool:
+    """Return whether eager edges join most nodes that have any edge."""
+    largest = max(map(len, nx.connected_components(links_of(graph, EAGER))))
+    return largest > TREE_SHARE * sum(degree > 0 for _, degree in graph.degree)
 
 
 def _by_shape(graph: Overlay, in_layers: str) -> str:
@@ -262,12 +276,20 @@ class Layouter:
                 del self.places[name]
             newcomers = [name for name in shown.nodes if name not in self.places]
             is_open = self.layout is None and not self._given and bool(shown.edges)
+            if self.awaits_tree and _has_eager(shown):
+                is_open = _has_tree(self._graph(shown))
             if not newcomers and not is_open:
                 return {}
             if is_open or self._begins_anew(len(newcomers)):
                 return self._arrange(self._graph(shown))
             # On a circle a newcomer's edges do not matter, and there may be many.
             return self._join(self._graph(shown, self._is_round()), newcomers)
+
+    @property
+    def awaits_tree(self) -> bool:
+        """Whether a broadcast tree that forms later would change the layout."""
+        is_free = self._wanted is None and not self._given
+        return is_free and self.layout in ("force", "loop")
 
     def relayout(self, layout: str | None = None) -> Places:
         """Lay the overlay out anew, by another layout if one is named.

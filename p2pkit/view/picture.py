@@ -594,7 +594,7 @@ def message_colors(kinds: Iterable[str]) -> dict[str, str]:
 
 STATE_SHAPES = {"alive": "dot", "paused": "diamond", "dead": "ghost"}
 
-ROLE_SHAPES = ("dot", "triangle", "hexagon", "star", "triangleDown")
+ROLE_SHAPES = ("dot", "triangle", "star", "triangleDown", "hexagon")
 """Shapes of nodes; that of a living one says its role, where there are roles."""
 
 

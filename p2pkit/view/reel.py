@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from p2pkit.core import LocalProtocolError
 from p2pkit.observe.frames import Film, Frame, Mark
 from p2pkit.view.browser import overlay_model
-from p2pkit.view.layout import Layouter, Place
+from p2pkit.view.layout import EAGER, Layouter, Place
 from p2pkit.view.messages import plain_frame
 from p2pkit.view.picture import MESSAGE_COLORS, THE_KEY, message_colors
 
@@ -119,6 +119,8 @@ class Reel:
 
     def _asks_for_places(self, frame: Frame) -> bool:
         is_open = self._layouter.layout is None and bool(frame.linked)
+        if self._layouter.awaits_tree:
+            is_open |= any(edge[2] == EAGER for edge in frame.linked)
         known = self._layouter.places
         return (
             is_open

@@ -94,7 +94,7 @@ class Still:
         return write_svg(self.picture)
 
     def html(self) -> str:
-        """Return a self-contained page to drag and zoom, about 170 KB. Needs pyvis."""
+        """Return a self-contained page to drag and zoom, about 220 KB. Needs pyvis."""
         return write_page(vis_model(self.picture))
 
     def save(self, path: str | Path) -> Path:

@@ -1,6 +1,7 @@
 """A headless Chromium, and tabs that note what pages say and ask for."""
 
 import os
+import re
 import shutil
 from urllib.parse import urlsplit
 
@@ -56,6 +57,8 @@ class Visitor:
     def _on_console(self, message):
         # What tests themselves do to a canvas is not the page's fault.
         is_ours = "willReadFrequently" in message.text
+        # Nor that JupyterLab finds its own plugins slow on a busy machine.
+        is_ours |= bool(re.fullmatch(r"Plugin .* to activate\.", message.text))
         if message.type not in ("log", "debug", "info") and not is_ours:
             self.said.append(f"{message.type}: {message.text}")
 

@@ -213,13 +213,18 @@ def test_names_with_spaces_keep_their_edges_and_panels(visitor):
         visitor.wait_for(".p2p-panel h2", "Link between New York and York City")
 
 
-def test_a_message_never_starts_behind_its_sender(visitor, view):
-    shares = """view => {
-        const mark = { kind: "message", source: "n00", target: "n01", took_s: 0 };
-        view.pulses.add(mark, 5000, 0);
-        return view.pulses.passing(4000).map(([, share]) => share);
+def test_a_reply_starts_when_its_request_has_arrived_and_never_before(visitor, view):
+    shares = """(view, times) => {
+        const mark = (source, target, at_s) =>
+            ({ kind: "message", source, target, at_s, took_s: 0.01, ok: true });
+        const marks = [mark("n00", "n01", 5), mark("n01", "n00", 5.01)];
+        view.film.causes.delay(marks);
+        for (const one of marks) view.pulses.add(one, 5000, 0);
+        return times.map((now) => view.pulses.passing(now).map(([one]) => one.source));
     }"""
-    assert visitor.look(shares) == [0]
+
+    # Under load the time of an animation frame lies before that of a new message.
+    assert visitor.look(shares, [4000, 5200, 5600]) == [[], ["n00"], ["n01"]]
 
 
 def test_a_phone_shows_the_overlay_above_the_panel(visitor, view):

@@ -115,6 +115,17 @@ def test_a_button_kills_another(notebook, visitor):
     assert "dead" in notebook.run(5)
 
 
+def test_keys_reach_the_view_and_not_the_notebook(notebook, visitor):
+    view = visitor.tab.locator(".p2pkit").first
+    view.locator(".p2p-canvas").press("ArrowUp")
+    visitor.wait_for(".p2p-panel h3", "n06")
+    view.get_by_label("Put: value").fill("tea")
+    view.get_by_label("Put: value").press("Enter")
+    visitor.wait_for(".p2p-history", "n06 stored 'tea'")
+    view.get_by_role("button", name="Get", exact=True).press("Enter")
+    visitor.wait_for(".p2p-history", "n06 found no value")
+
+
 def test_python_plays_a_lookup_and_sets_what_is_shown(notebook, visitor):
     notebook.run(6)
     visitor.tab.locator(".p2pkit").first.scroll_into_view_if_needed()
@@ -126,6 +137,7 @@ def test_python_plays_a_lookup_and_sets_what_is_shown(notebook, visitor):
 
 def test_the_view_follows_the_theme_and_stays_drawn(notebook, visitor):
     assert visitor.look("view => view.theme.isDark") is False
+    visitor.look("view => view.set({ color_by: 'state', size_by: null })")
 
     notebook.command("apputils:change-theme", {"theme": "JupyterLab Dark"})
 

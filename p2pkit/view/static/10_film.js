@@ -153,6 +153,7 @@ class Film {
     this.latest = this.base.copy();
     this.frames = [];
     this.items = 0;
+    this.causes = new Causes();
     this.limit = limit;
     this.keys = []; // [frames folded, scene]: from where scrubbing back need not begin anew
     for (const frame of frames) this.append(frame);
@@ -163,6 +164,7 @@ class Film {
 
   append(frame) {
     frame.marks.forEach((mark, index) => { mark.frame = frame.number; mark.index = index; });
+    this.causes.delay(frame.marks);
     this.frames.push(frame);
     this.items += weight(frame);
     this.latest.apply(frame);

@@ -4,7 +4,7 @@
 const SCALE = 400; // units of vis-network from the middle of the drawing to its rim
 
 const SHAPES = { alive: "dot", paused: "diamond", dead: "dot", foreign: "square" };
-const ROLE_SHAPES = ["dot", "triangle", "hexagon", "star", "triangleDown"];
+const ROLE_SHAPES = ["dot", "triangle", "star", "triangleDown", "hexagon"];
 
 const MESSAGE_SHAPES = ["dot", "diamond", "square", "triangle"];
 const STATES = { alive: "alive", paused: "frozen", dead: "dead", foreign: "external" };
@@ -24,6 +24,7 @@ class Looks {
     Object.assign(this, { palette, theme, messages });
     this.roles = [];
     this.kindOrder = []; // the most frequent first
+    this.counts = new Map(); // kind -> about how many edges
     this.seen = new Set(); // the message types that have passed
     this.range = { color: [0, 1], size: [0, 1] };
     this.retheme();
@@ -103,19 +104,22 @@ class Looks {
     };
   }
 
-  // The fewer edges of a kind there are, the stronger each is drawn; in steps, or every
-  // new edge would restyle all.
+  // The fewer edges of a kind there are, the stronger each is drawn.
   edge(scene, kind, isCut) {
-    const step = Math.round(Math.log2(scene.counts.get(kind) || 1) / 2);
-    const strength = isCut ? 0.1 : clamp(1.75 - 0.29 * step, 0.2, 0.9);
+    const count = this.counts.get(kind) ?? 1, isSparse = count < 400 && count < 8 * scene.nodes.size;
+    const strength = isCut ? 0.12 : isSparse ? 0.75 : clamp(8 / Math.sqrt(count), 0.25, 0.6);
     const color = (isCut ? this.inks.danger : this.kindColor(kind)) + Math.round(255 * strength).toString(16).padStart(2, "0");
-    return { color: { color, hover: color, highlight: color }, width: step <= 3 && !isCut ? 2 : 1, dashes: isCut };
+    return { color: { color, hover: color, highlight: color }, width: isSparse && !isCut ? 2 : 1, dashes: isCut };
   }
 
-  // Returns whether the strength of some kind has changed.
+  // Returns whether the look of some kind has changed. Small changes of a count are
+  // ignored, or every new edge would restyle all.
   rank(scene) {
     const fresh = scene.kinds().filter((kind) => !this.kindOrder.includes(kind));
     this.kindOrder.push(...fresh.sort((a, b) => scene.counts.get(b) - scene.counts.get(a)));
+    for (const [kind, count] of scene.counts) {
+      if (count && !(Math.abs(Math.log2(count / this.counts.get(kind))) < 0.6)) this.counts.set(kind, count);
+    }
     return hasChanged(this, this.kindOrder.map((kind) => this.edge(scene, kind, false)));
   }
 

@@ -2,7 +2,7 @@
 // fly by the wall clock; marks of the recording, placed by the moment shown; and, in slow or
 // paused virtual time, the simulator's own queue ("flights").
 
-const MAX_PULSES = 800; // drawn at once; further ones are left out
+const MAX_PULSES = 1500; // drawn or waiting; further ones are left out
 const SHORTEST_MS = 400, LONGEST_MS = 2500; // how long a message is seen
 const LINE_MS = { step: 1200, told: 900 }; // how long a request's or a rumor's line stays
 const MAX_NAMED = 16; // flights up to which each has its type written beside it
@@ -10,6 +10,33 @@ const REACH_PX = 10; // how near a click must be
 
 const lasts_ms = (mark, speed = 1) => LINE_MS[mark.kind] ?? clamp((1000 * mark.took_s) / speed, SHORTEST_MS, LONGEST_MS);
 const arrivalKey = ({ source, target }, at_s) => edgeKey(source, target, at_s.toFixed(6));
+
+const CAUSE_S = 0.02; // a node that sends so soon after receiving is taken to react
+const MAX_DELAY_S = 2.4; // of a chain of reactions; a longer one starts over
+const KEPT_ARRIVALS = 24; // for each node
+
+// A flood is over in milliseconds, and its dots would all fly at once. So each mark gets a
+// `delay_s`: it starts when the dot of the message that caused it has arrived.
+class Causes {
+  constructor() {
+    this.arrivals = new Map(); // name -> [[time of the run, time at which it is seen]]
+  }
+
+  delay(marks) {
+    for (const mark of marks.toSorted((a, b) => a.at_s - b.at_s)) {
+      const isTold = mark.kind === "told"; // its time is that of the arrival
+      const arrivals = this.arrivals.get(isTold ? mark.target : mark.source) ?? [];
+      const causes = arrivals.filter(([at_s]) => mark.at_s > at_s - 1e-6 && mark.at_s < at_s + CAUSE_S);
+      const cause = causes.find(([at_s]) => Math.abs(at_s - mark.at_s) < 1e-6) ?? causes[0];
+      const delay_s = cause ? cause[1] - mark.at_s : 0;
+      mark.delay_s = delay_s > 0 && delay_s <= MAX_DELAY_S ? delay_s : 0;
+      if (mark.kind !== "message" || !mark.ok) continue;
+      const before = this.arrivals.get(mark.target) ?? [];
+      before.push([mark.at_s + mark.took_s, mark.at_s + mark.delay_s + lasts_ms(mark) / 1000]);
+      this.arrivals.set(mark.target, before.slice(-KEPT_ARRIVALS));
+    }
+  }
+}
 
 class Pulses extends Layer {
   constructor(view) {
@@ -34,7 +61,7 @@ class Pulses extends Layer {
     if (this.live.length >= MAX_PULSES) return;
     if (this.flown.size && this.flown.delete(arrivalKey(mark, mark.at_s + mark.took_s))) return;
     const lasts = lasts_ms(mark);
-    this.live.push({ mark, lasts, began: now - (mark.kind === "message" ? clamp(age_ms, 0, 0.4 * lasts) : 0) });
+    this.live.push({ mark, lasts, began: now + 1000 * mark.delay_s - clamp(age_ms, 0, 0.25 * lasts) });
   }
 
   // The queue knows when a message arrives. It was sent since the last look at the queue.
@@ -53,6 +80,7 @@ class Pulses extends Layer {
     for (const [id, one] of before) {
       if (!this.flights.has(id) && one.message.arrives_s <= now_s) this.flights.set(id, Object.assign(one, { wanted: 1 }));
     }
+    this.movedAt = Math.max(this.movedAt ?? 0, performance.now() - 50);
     this.flown_s = flights ? now_s : -Infinity;
   }
 
@@ -60,12 +88,12 @@ class Pulses extends Layer {
   passing(now) {
     const { view } = this;
     this.live = view.isLive ? this.live.filter((one) => now - one.began < one.lasts) : [];
-    // An animation frame's time may lie before the moment at which a pulse was added.
-    if (view.isLive) return this.live.map(({ mark, began, lasts }) => [mark, Math.max(0, (now - began) / lasts)]);
+    if (view.isLive) return this.live.filter((one) => now >= one.began).map(({ mark, began, lasts }) => [mark, (now - began) / lasts]);
     const { speed } = view.timeline, at_s = view.moment, found = [];
-    for (const frame of view.film.between(at_s - (speed * LONGEST_MS) / 1000, at_s + LONGEST_MS / 1000)) {
+    for (const frame of view.film.between(at_s - speed * (MAX_DELAY_S + LONGEST_MS / 1000), at_s + LONGEST_MS / 1000)) {
       for (const mark of frame.marks) {
-        const share = (1000 * (at_s - (mark.kind === "message" ? mark.at_s : frame.at_s))) / (speed * lasts_ms(mark, speed));
+        const delay_s = 1000 * mark.took_s < speed * SHORTEST_MS ? speed * mark.delay_s : 0; // none in slow motion
+        const share = (1000 * (at_s - mark.at_s - delay_s)) / (speed * lasts_ms(mark, speed));
         if (share > 0 && share < 1 && found.length < MAX_PULSES) found.push([mark, share]);
       }
     }
@@ -88,11 +116,11 @@ class Pulses extends Layer {
   }
 
   moveFlights(now) {
-    const ease = 1 - Math.exp(-clamp(now - (this.movedAt ?? 0), 1, 50) / 90);
+    const ease = 1 - Math.exp(-Math.max(now - this.movedAt, 1) / 90);
     this.movedAt = now;
     for (const [id, one] of this.flights) {
       one.share = Math.abs(one.wanted - one.share) < 0.004 ? one.wanted : one.share + (one.wanted - one.share) * ease;
-      if (one.share === 1) this.flights.delete(id);
+      if (one.share > 0.96) this.flights.delete(id);
     }
     return [...this.flights.values()];
   }

@@ -77,12 +77,14 @@ class Actions {
     const inputs = fields.map((field) => this.input(field, `${label}: ${field.name.replaceAll("_", " ")}`));
     const submit = (event) => {
       event.preventDefault();
+      if (!inputs.every((input) => input.reportValidity())) return;
       const given = inputs.map((input, i) => [fields[i].name, input.type === "checkbox" ? String(input.checked) : input.value]);
       this.run(name, Object.fromEntries(given.filter(([, value], i) => value || fields[i].type === "text")));
     };
     const labeled = inputs.map((input, i) => make("label", {}, make("span", { textContent: fields[i].name.replaceAll("_", " ") }), input));
-    return make("form", { className: "p2p-action", onsubmit: submit, title: help },
-      make("button", { textContent: label }), make("div", {}, ...labeled));
+    // No form element: JupyterLab keeps Enter from submitting one.
+    const onkeydown = (event) => event.key === "Enter" && !event.isComposing && event.target.matches("input") && submit(event);
+    return make("div", { className: "p2p-action", onkeydown }, button(label, help, submit), make("div", {}, ...labeled));
   }
 
   input({ type, default: usual, choices }, label) {

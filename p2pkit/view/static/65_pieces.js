@@ -26,7 +26,7 @@ class Pieces {
     if (!name) return "";
     const { pieces, count } = this.view.scene.holdings.get(name);
     const given = this.given.filter(([source]) => source === name).map((edge) => edge[1]);
-    return `${name} has ${pieces} of ${count} pieces, and has unchoked ${given.join(", ") || "no peer"}`;
+    return `${name} has ${pieces} of ${count} pieces${this.hasMatrix ? `, and has unchoked ${given.join(", ") || "no peer"}` : ""}`;
   }
 
   update() {
@@ -50,7 +50,8 @@ class Pieces {
     this.tall = this.element.clientHeight;
     this.high = Math.min(22, (this.tall - HEAD_PX - FOOT_PX) / this.names.length);
     this.left = 6 * Math.min(12, Math.max(...this.names.map((name) => name.length))) + 12;
-    this.cell = Math.min(this.high, (0.46 * this.wide) / this.names.length);
+    this.hasMatrix = ["choked", "unchoked"].some((kind) => scene.counts.has(kind));
+    this.cell = this.hasMatrix ? Math.min(this.high, (0.46 * this.wide) / this.names.length) : 0;
     this.map = this.left + this.cell * this.names.length + 12;
     this.columns = Math.max(1, ...[...scene.holdings.values()].map((one) => one.row.length));
     this.column = (this.wide - DONE_PX - this.map) / this.columns;
@@ -65,8 +66,7 @@ class Pieces {
     paper.scale(scale, scale);
     paper.font = "11px system-ui, sans-serif";
     paper.textBaseline = "middle";
-    this.write("uploads to (unchoked)", this.left, 8);
-    this.writeColumns();
+    if (this.hasMatrix) this.writeColumns();
     const each = Math.ceil(Math.max(...[...scene.holdings.values()].map((one) => one.count)) / this.columns);
     this.write(each > 1 ? `has (a column is ${each} pieces)` : "has pieces", this.map, HEAD_PX - 8);
     const rows = new Map(this.names.map((name, place) => [name, place]));
@@ -84,6 +84,7 @@ class Pieces {
   // Turned on their side; every second or third name where columns are narrow.
   writeColumns() {
     const { paper } = this, step = Math.ceil(7 / this.cell);
+    this.write("uploads to (unchoked)", this.left, 8);
     paper.save();
     paper.font = `${this.cell * step < 10 ? 8 : 10}px ${FONT}`;
     paper.rotate(-Math.PI / 2);

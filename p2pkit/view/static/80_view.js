@@ -18,6 +18,7 @@ class View {
     this.selection = {}; // {node}, {link: [a, b]} or {message}
     this.pointed = [];
     this.root = make(port.isPage ? "main" : "section", { className: "p2pkit", "aria-label": "Live view" });
+    this.root.dataset.lmSuppressShortcuts = "true"; // or JupyterLab would take Enter and the arrows
     this.root.view = this; // for tests, benchmarks and the curious
     element.append(this.root);
     this.theme = new Theme(this.root, () => this.retheme());

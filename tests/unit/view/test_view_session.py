@@ -8,7 +8,7 @@ import pytest
 
 from p2pkit import Cluster
 from p2pkit.core import Finished
-from p2pkit.protocols import Kademlia
+from p2pkit.protocols import Kademlia, Plumtree
 from p2pkit.view import still
 from p2pkit.view.messages import Settings
 from p2pkit.view.picture import THE_KEY
@@ -219,6 +219,21 @@ def test_a_rewind_in_python_cuts_the_film_of_every_view(session, cluster):
     notes = session.reel.film.scene().notes.values()
     assert [one.text for one in notes] == ["n02 killed", "n05 killed"]
     assert session.reel.film.scene(at_s - 1.5).nodes["n02"].state == "alive"
+
+
+def test_a_broadcast_tree_decides_the_layout_once_it_has_formed():
+    def layers():
+        session.catch_up()
+        return len({y for _, y in session.reel.places.values()})
+
+    with Cluster(Plumtree, nodes=24, carrier="virtual", seed=7) as cluster:
+        cluster.wait_ready()[0].broadcast(b"first")
+        session = Session(cluster, None, Settings())
+        session.start()
+        assert layers() == 24
+
+        cluster.advance(2)
+        assert 2 < layers() < 9
 
 
 def test_a_closed_cluster_leaves_no_thread_of_its_view(cluster):
