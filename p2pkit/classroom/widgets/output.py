@@ -16,6 +16,7 @@ from html import escape
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.core.libraries import load
+from p2pkit.view.diagrams import Diagram
 from p2pkit.view.live import has_front_end
 from p2pkit.view.stills import notebook
 
@@ -81,11 +82,13 @@ def image(figure: Figure) -> str:
 
 
 def as_html(value: Any) -> str:
-    """Return a plot, a table, a still, a text or a list of these as HTML."""
+    """Return a plot, table, still, diagram, text, or a list of these as HTML."""
     if isinstance(value, str):
         return f"<pre>{escape(value)}</pre>"
     if hasattr(value, "_repr_html_") and (html := value._repr_html_()):
         return str(html)
+    if isinstance(value, Diagram):
+        return value.html()
     if isinstance(value, list | tuple):  # after that: a picture may be a named tuple
         return "".join(as_html(one) for one in value)
     if hasattr(figure := getattr(value, "figure", value), "savefig"):

@@ -36,7 +36,7 @@ class Predict:
         The unit of a number, such as ``"ms"`` or ``"%"``.
     show : optional
         Evidence to reveal with the answer: matplotlib axes or a figure, a DataFrame, a
-        still, a text, or a list of these.
+        still, a diagram, a text, or a list of these.
 
     Raises
     ------

@@ -46,7 +46,7 @@ def buffers(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
             outline += [(x, 0.0), (x, level_s), (x + played_s, level_s - played_s)]
             if isinstance(event, Stalled):
                 ax.barh(y, end_s - at_s, 0.9, x, color=FAILED_COLOR, hatch="///")
-                ax.plot(x, y, "X", color=FAILED_COLOR, mec="white", ms=9, zorder=3)
+                ax.plot(x, y, "X", color="black", mec="white", ms=9, zorder=3)
         tops = [y + 0.45 - 0.9 * level_s / full_s for _, level_s in outline]
         ax.fill_between([x for x, _ in outline], y + 0.45, tops, color=KNOWN, lw=0)
     step = -(-len(names) // MOST_NAMES)

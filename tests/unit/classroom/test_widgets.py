@@ -9,6 +9,7 @@ import pandas as pd
 import pytest
 
 from p2pkit.classroom import Explore, Predict, each
+from p2pkit.view.diagrams import fields
 
 LIMIT_S = 30
 
@@ -70,16 +71,17 @@ def test_an_answer_that_decides_nothing_is_refused(answer):
         Predict("Which?", answer, "")
 
 
-def test_evidence_that_is_a_tuple_with_its_own_html_is_shown_as_that():
+def test_diagrams_and_tuples_with_their_own_html_are_shown_as_pictures():
     class Picture(tuple):
         __slots__ = ()
 
         def _repr_html_(self):
             return "<i>drawn</i>"
 
-    predict = Predict("How many?", 1, "Because.", show=[Picture(["raw"])])
+    diagram = fields(["nonce"])
+    predict = Predict("How many?", 1, "Because.", show=[Picture(["raw"]), diagram])
 
-    assert "<i>drawn</i>" in predict.static_html()
+    assert "<i>drawn</i>" + diagram.html() in predict.static_html()
 
 
 def test_static_forms_fold_the_answer_and_the_evidence():
