@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import secrets
 import sys
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -40,25 +41,31 @@ from p2pkit.net import Network
 from p2pkit.net.node import NetNode, stream_socket
 from p2pkit.protocols.bittorrent import (
     BitTorrent,
+    File,
     Magnet,
     Metainfo,
+    PieceRefused,
     PieceVerified,
 )
 from p2pkit.protocols.bittorrent.pieces import numbers
-from p2pkit.protocols.bittorrent.untrusted import dictionary, require_size
+from p2pkit.protocols.bittorrent.untrusted import (
+    MAX_TORRENT_BYTES,
+    dictionary,
+    require_size,
+    shortened,
+)
 from p2pkit.services.torrents import (
-    SCHEMES,
     FileStore,
-    WebSeed,
     describe_path,
-    join_dht,
-    keep_announcing,
+    files_in,
     open_store,
     settle,
     verified,
 )
+from p2pkit.services.trackers import announcing, join_dht
 from p2pkit.services.video import Videos
 from p2pkit.services.web import serving
+from p2pkit.services.web_seeds import WebSeed
 
 T = TypeVar("T")
 
@@ -66,7 +73,23 @@ TICK_S = 0.5
 """How often we look whether blocks come; who waits twice as long says for what."""
 
 EVERYWHERE = ("0.0.0.0", "::")
-MOST_TRACKERS = 5
+MAX_WEB_SEEDS = 20
+
+
+class Problems:
+    """Shows each problem of a tracker or web seed once, and remembers lasting ones."""
+
+    def __init__(self) -> None:
+        self.lasting: set[str] = set()
+        self._shown: dict[str, str] = {}
+
+    def __call__(self, source: str, problem: str, is_lasting: bool) -> None:
+        """Take a report; see `services.trackers.Report`."""
+        (self.lasting.add if is_lasting else self.lasting.discard)(source)
+        if problem and self._shown.get(source) != problem:
+            line = f"{source[:200]}: {problem}"  # both may come from a stranger
+            warn("".join(one if one.isprintable() else "?" for one in line))
+        self._shown[source] = problem
 
 
 def prepare(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
@@ -82,32 +105,46 @@ def prepare(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
         raise LocalProtocolError(reason)
     path, config, tracker = share[0], plan.config, plan.config.announce
     with _bar("reading", path.name) as bar:
-        metainfo, store = describe_path(path.resolve(), bar.update, config.version)
+        files = _files_to_share(path.resolve())
+        metainfo, store = describe_path(
+            path.resolve(), bar.update, config.version, files
+        )
     metainfo = replace(metainfo, announce=tracker)
     torrent = _write_torrent(path.resolve(), metainfo)
 
     @asynccontextmanager
     async def seeding(node: NetNode) -> AsyncIterator[dict[str, Any]]:
         node.protocol.take_part(metainfo, store, (1 << metainfo.count) - 1)
-        _announce(node, [tracker] if tracker else [])
-        dht, address = join_dht(node, plan.bootstrap), node.me.address
+        problems, address = Problems(), node.me.address
+        dht = join_dht(node, plan.bootstrap, problems)
         magnet = metainfo.magnet([] if address[0] in EVERYWHERE else [address])
         said = {"torrent": torrent, "magnet": magnet, "dht": format_address(dht)}
-        yield {"event": "sharing", **said}
+        async with announcing(node, metainfo.trackers, problems):
+            yield {"event": "sharing", **said}
 
     return seeding
 
 
-def _announce(node: NetNode, trackers: Sequence[str]) -> None:
-    """Have a node's network tell trackers of it, as long as it lives."""
-    for one in trackers:
-        work = keep_announcing(one, node)
-        node.network.start(work, f"{node.name} announces")
+def _files_to_share(path: Path) -> list[File]:
+    """Return a folder's files; an earlier torrent without attributes keeps its hash."""
+    files, skipped = files_in(path)
+    for one in skipped:
+        warn(f"{one} is not shared: it is no readable file, or links out of the folder")
+    plain = [File(one.path, one.length) for one in files if one.link is None]
+    with suppress(P2PError, OSError):  # `_write_torrent` reports what is in the way
+        earlier = _read_torrent(_beside(path)).files
+        if [replace(one, root=b"") for one in earlier if not one.is_padding] == plain:
+            return plain
+    return files
+
+
+def _beside(path: Path) -> Path:
+    return path.with_name(f"{shortened(path.name, 247)}.torrent")
 
 
 def _write_torrent(path: Path, metainfo: Metainfo) -> str:
     """Write the torrent beside its content, but never over one that others made."""
-    beside, torrent = path.with_name(f"{path.name}.torrent"), metainfo.torrent()
+    beside, torrent = _beside(path), metainfo.torrent()
     if beside.exists() and beside.read_bytes() != torrent:
         made_by = dictionary(beside.read_bytes()).get(b"created by")
         if made_by != b"p2pkit":
@@ -134,13 +171,13 @@ def run_get(
     contacts = [parse_address(one) for one in peers]
     if isinstance(wanted, Magnet):
         contacts += wanted.peers
-    fit = tuple(f"{one}://" for one in SCHEMES)
-    trackers = [one for one in wanted.trackers if one.startswith(fit)][:MOST_TRACKERS]
+    for note in wanted.notes:
+        warn(note)
     nodes = [parse_address(one) for one in bootstrap]
-    seeds = isinstance(wanted, Metainfo) and wanted.web_seeds
-    if not (contacts or trackers or nodes or seeds):
+    seeds = isinstance(wanted, Metainfo) and not wanted.unknown and wanted.web_seeds
+    if not (contacts or wanted.trackers or nodes or seeds):
         reason = (
-            f"nobody is named who has {torrent[:60]}: add --peer HOST:PORT, or a node "
+            f"{torrent[:60]} names no tracker or peer: add --peer HOST:PORT, or a node "
             "of the DHT with --bootstrap HOST:PORT"
         )
         raise LocalProtocolError(reason)
@@ -148,16 +185,25 @@ def run_get(
         if one and not outside:
             require_loopback(one)
     folder.mkdir(parents=True, exist_ok=True)
-    getter = Getter(contacts, trackers, nodes, outside=outside, http=door)
-    run_loop(lambda: getter.get(wanted, folder))
+    getter = Getter(contacts, wanted.trackers, nodes, outside=outside, http=door)
+    try:
+        run_loop(lambda: getter.get(wanted, folder))
+    except asyncio.CancelledError:
+        raise KeyboardInterrupt from None
 
 
 def _read(torrent: str) -> Magnet | Metainfo:
-    if torrent.startswith("magnet:"):
+    if torrent.strip().lower().startswith("magnet:"):
         return Magnet.read(torrent)
-    path = Path(torrent)
+    if re.fullmatch(r"[0-9a-fA-F]{40}", torrent) and not Path(torrent).exists():
+        return Magnet(bytes.fromhex(torrent))
+    return _read_torrent(Path(torrent))
+
+
+def _read_torrent(path: Path) -> Metainfo:
     require_size(path.stat().st_size)
-    return Metainfo.read(path.read_bytes())
+    with path.open("rb") as file:  # a pipe or a device has no size
+        return Metainfo.read(file.read(MAX_TORRENT_BYTES + 1))
 
 
 class Getter:
@@ -183,6 +229,8 @@ class Getter:
         self._on_piece: Callable[[int], object] = lambda index: None
         self._ended = asyncio.Event()
         self._crash: Crashed | None = None
+        self._problems, self._is_searching = Problems(), False
+        self._sources = {f"tracker {url}" for url in trackers}
 
     async def get(self, wanted: Magnet | Metainfo, folder: Path) -> None:
         """Get content into a folder; say where it is, and how much was fetched."""
@@ -190,27 +238,36 @@ class Getter:
         if self.outside:
             listen = EVERYWHERE[":" in listen[0]], 0
         seed, outside = secrets.randbits(64), self.outside
-        async with Network(
-            seed=seed, on_record=self._on_record, outside=outside
-        ) as network:
+        on_signals(asyncio.current_task().cancel)  # type: ignore[union-attr,arg-type]
+        async with (
+            Network(seed=seed, on_record=self._on_record, outside=outside) as network,
+            self._servers,
+        ):
             node = network.add(NAME, BitTorrent, listen)
             node.protocol.meet(self.contacts)
-            if isinstance(wanted, Magnet):
-                learned = node.protocol.learn(wanted)
-                self._search(node)
-                metainfo = await self._end_of(learned, node.protocol)
-                metainfo = replace(metainfo, web_seeds=wanted.web_seeds)
-            else:
+            if isinstance(wanted, Metainfo) and not wanted.unknown:
                 metainfo = wanted
-            with open_store(metainfo, folder) as store:
-                async with self._servers:
-                    fetched = await self._fill(metainfo, store, node)
-                    path, stopped = settle(metainfo, store), Operation[None]("play")
-                    on_signals(lambda: stopped.finish(None))
-                    sizes = {"bytes": metainfo.length, "fetched": fetched}
-                    say(json.dumps({"event": "complete", "path": str(path), **sizes}))
-                    if self.http:
-                        await self._end_of(stopped, node.protocol)
+            else:
+                metainfo = await self._learn(wanted, node)
+            store = self._servers.enter_context(open_store(metainfo, folder))
+            fetched = await self._fill(metainfo, store, node)
+            path, stopped = settle(metainfo, store), Operation[None]("play")
+            on_signals(lambda: stopped.finish(None))
+            sizes = {"bytes": metainfo.length, "fetched": fetched}
+            say(json.dumps({"event": "complete", "path": str(path), **sizes}))
+            if self.http:
+                await self._end_of(stopped, node.protocol)
+
+    async def _learn(self, wanted: Magnet | Metainfo, node: NetNode) -> Metainfo:
+        """Get the metadata from peers, or the piece layers that a torrent lacks."""
+        link = wanted.link() if isinstance(wanted, Metainfo) else wanted
+        learned = node.protocol.learn(link)
+        node.protocol.is_private = isinstance(wanted, Metainfo) and wanted.is_private
+        await self._search(node)
+        metainfo: Metainfo = await self._end_of(learned, node.protocol)
+        for note in metainfo.notes if link is wanted else ():
+            warn(note)
+        return replace(metainfo, web_seeds=wanted.web_seeds)
 
     async def _serve(self, node: BitTorrent, http: Address) -> None:
         """Answer players, and print the address of the largest file."""
@@ -244,24 +301,46 @@ class Getter:
             if self.http:
                 bar.clear()
                 await self._serve(node.protocol, self.http)
-            if not node.protocol.dht_port:
-                self._search(node)
-            for url in metainfo.web_seeds[:MOST_TRACKERS]:
-                node.network.start(WebSeed(url, node, metainfo).serve(), f"gets {url}")
+            await self._search(node)
+            for url in metainfo.web_seeds[:MAX_WEB_SEEDS]:
+                self._sources.add(f"web seed {url}")
+                serve = WebSeed(url, node, metainfo).serve(self._problems)
+                node.network.start(serve, f"gets {url}")
             await self._end_of(complete, node.protocol)
         return length - there
 
-    def _search(self, node: NetNode) -> None:
-        """Ask all who may name peers."""
-        _announce(node, self.trackers)
+    async def _search(self, node: NetNode) -> None:
+        """Begin to ask trackers and the DHT for peers, unless that has begun."""
+        if self._is_searching:
+            return
+        self._is_searching = True
+        trackers = announcing(node, self.trackers, self._problems)
+        await self._servers.enter_async_context(trackers)
         if not node.protocol.is_private:
-            join_dht(node, self.nodes)
+            join_dht(node, self.nodes, self._problems)
+        elif self.nodes:
+            warn("--bootstrap is ignored: a private torrent does not use the DHT")
 
     async def _end_of(self, operation: Operation[T], node: BitTorrent) -> T:
-        """Wait for a result; say what we wait for meanwhile."""
+        """Wait for a result and say for what; fail when no source is left."""
         self._ended.clear()
         operation.then(lambda _: self._ended.set())
-        await _tell_until(self._ended, node)
+        before = shown = ""
+        while not self._ended.is_set():
+            now = node.waits_for()
+            has_others = node.peers or node.known or (self.nodes and node.dht_port)
+            if now and not has_others and self._sources <= self._problems.lasting:
+                reason = (
+                    "no source is left for this torrent: fix the cause above, or add "
+                    "--peer HOST:PORT or --bootstrap HOST:PORT"
+                )
+                raise P2PError(reason)
+            if now and now == before != shown:
+                shown = now
+                warn(f"waits for {now}")
+            before = now
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._ended.wait(), TICK_S)
         if self._crash is not None:
             raise P2PError(self._crash.error.partition(": ")[2])
         return operation.result
@@ -271,6 +350,9 @@ class Getter:
             self._on_piece(record.event.index)
             if self._videos:
                 self._videos.on_piece()
+        elif isinstance(record.event, PieceRefused):
+            senders = ", ".join(map(format_address, record.event.senders))
+            self._problems(f"peer {senders}", "sent a piece with a wrong hash", False)
         elif isinstance(record.event, Crashed):
             self._crash = record.event
             self._ended.set()
@@ -287,22 +369,6 @@ def _own_address(contacts: Sequence[Address]) -> Address:
         with suppress(TransportError), stream_socket(own):
             return own
     return shared
-
-
-async def _tell_until(ended: asyncio.Event, node: BitTorrent) -> None:
-    """Wait for an event; meanwhile say what we wait for, each thing once."""
-    before = said = ""
-    while not ended.is_set():
-        now = node.waits_for()
-        if now and now == before != said:
-            said = now
-            warn(f"waits for {now}")
-        before = now
-        try:
-            async with asyncio.timeout(TICK_S):
-                await ended.wait()
-        except TimeoutError:
-            continue
 
 
 def _bar(verb: str, name: str, length: int | None = None) -> tqdm[Any]:

@@ -19,11 +19,10 @@ from p2pkit.protocols.bittorrent.messages import Version
 from p2pkit.protocols.bittorrent.pieces import BLOCK_BYTES, blocks
 from p2pkit.services.torrents import (
     describe_path,
-    join_dht,
-    keep_announcing,
     open_store,
     settle,
 )
+from p2pkit.services.trackers import Announcer, join_dht
 from tests.net.libtorrent_client import Client
 from tests.sizes import large
 
@@ -151,7 +150,7 @@ def test_libtorrent_and_ours_find_each_other_by_our_tracker(
             url = f"{scheme}://{format_address(tracker.me.address)}/announce"
             node = network.add("n01", BitTorrent, (host, 0) if six else OURS)
             node.protocol.take_part(metainfo, source, (1 << metainfo.count) - 1)
-            network.start(keep_announcing(url, node), "announces")
+            network.start(Announcer(url, node, print).run(asyncio.Lock()), "announces")
             assert await network.run_until(
                 lambda: metainfo.infohash in tracker.protocol.torrents, LIMIT_S
             )
@@ -184,7 +183,7 @@ def test_libtorrent_and_ours_find_each_other_by_the_dht_alone(
             somebody, told = first.me.address, first.protocol.storage
             node = network.add("n01", BitTorrent, OURS)
             node.protocol.take_part(metainfo, source, (1 << metainfo.count) - 1)
-            join_dht(node, [somebody])
+            join_dht(node, [somebody], print)
             assert await network.run_until(
                 lambda: told.infohashes(first.protocol.ctx.now()), LIMIT_S
             )
@@ -198,7 +197,7 @@ def test_libtorrent_and_ours_find_each_other_by_the_dht_alone(
 
             late = network.add("n02", BitTorrent, ("127.0.0.7", 0))
             learned = late.protocol.learn(Magnet.read(bare))
-            join_dht(late, [somebody])
+            join_dht(late, [somebody], print)
             metainfo = await network.run(learned, LIMIT_S)
             with open_store(metainfo, tmp_path / "ours") as store:
                 await network.run(late.protocol.take_part(metainfo, store), LIMIT_S)

@@ -1,4 +1,7 @@
-"""aria2 and Transmission, as people install them, share files with ours."""
+"""aria2, Transmission and qBittorrent exchange files with our nodes.
+
+Each runs with whatever would reach beyond loopback turned off.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,8 @@ from p2pkit.net import Network
 from p2pkit.net.node import address_of, stream_socket
 from p2pkit.protocols import BitTorrent
 from p2pkit.protocols.bittorrent import Metainfo, Tracker
-from p2pkit.services.torrents import describe_path, keep_announcing, open_store, settle
+from p2pkit.services.torrents import describe_path, open_store, settle
+from p2pkit.services.trackers import Announcer, announcing
 from tests.sizes import large, thorough
 
 LIMIT_S = 30.0
@@ -39,7 +43,7 @@ def running(*command: Any) -> Iterator[None]:
         yield
     finally:
         child.terminate()
-        child.wait(10)
+        child.wait(40)
 
 
 def free(host: str) -> Address:
@@ -85,7 +89,7 @@ def test_aria2_gets_from_us_by_our_udp_tracker_and_we_from_it(
             url = f"udp://127.0.0.1:{tracker.me.address[1]}"
             node = network.add("n01", BitTorrent, ("127.0.0.5", 0))
             node.protocol.take_part(metainfo, source, (1 << metainfo.count) - 1)
-            network.start(keep_announcing(url, node), "announces")
+            network.start(Announcer(url, node, print).run(asyncio.Lock()), "announces")
             listed = tracker.protocol.torrents
             assert await network.run_until(lambda: metainfo.infohash in listed, LIMIT_S)
             torrent = tmp_path / "lecture.torrent"
@@ -108,18 +112,86 @@ def test_aria2_gets_from_us_by_our_udp_tracker_and_we_from_it(
     assert ours.read_bytes() == path.read_bytes()
 
 
+def transmission(home: Path, listen: Address, folder: Path) -> list[Any]:
+    home.mkdir()
+    off = ("dht", "lpd", "utp", "port-forwarding", "rpc", "blocklist")
+    settings = {"bind-address-ipv4": listen[0], "bind-address-ipv6": "::1"}
+    settings |= {f"{one}-enabled": False for one in off}
+    (home / "settings.json").write_text(json.dumps(settings))
+    return ["transmission-cli", "-g", home, "-p", listen[1], "-w", folder]
+
+
+def qbittorrent(home: Path, listen: Address, folder: Path) -> list[Any]:
+    session = {
+        "DHTEnabled": "false", "LSDEnabled": "false", "PeXEnabled": "false",
+        "Port": listen[1], "InterfaceAddress": listen[0], "DefaultSavePath": folder,
+        "QueueingSystemEnabled": "false",
+    }  # fmt: skip
+    lines = [
+        "[LegalNotice]", "Accepted=true",
+        "[Network]", "PortForwardingEnabled=false",
+        "[Preferences]", r"Connection\ResolvePeerCountries=false",
+        r"WebUI\Address=127.0.0.1", rf"WebUI\Port={free('127.0.0.1')[1]}",
+        r"WebUI\UseUPnP=false",
+        "[BitTorrent]", *(rf"Session\{key}={value}" for key, value in session.items()),
+    ]  # fmt: skip
+    (home / "qBittorrent" / "config").mkdir(parents=True)
+    (home / "qBittorrent" / "config" / "qBittorrent.conf").write_text("\n".join(lines))
+    return ["qbittorrent-nox", f"--profile={home}"]
+
+
+@pytest.mark.parametrize(
+    ("client", "version"),
+    [
+        pytest.param(
+            transmission, "v1", marks=needs("transmission-cli", "transmission-cli")
+        ),
+        pytest.param(
+            qbittorrent, "v2", marks=needs("qbittorrent-nox", "qbittorrent-nox")
+        ),
+    ],
+)
+@thorough  # each takes some seconds to start, and we announce every ten
+@pytest.mark.timeout(180)
+def test_a_client_gets_a_folder_from_our_seeder(
+    tmp_path: Path, client: Any, version: Any
+) -> None:
+    folder, into = tmp_path / "course", tmp_path / "got"
+    folder.mkdir()
+    into.mkdir()
+    for size in (20_000, 5, 3_000_001):  # no file ends at a block's end
+        (folder / str(size)).write_bytes(random.Random(size).randbytes(size))
+    command = client(tmp_path / "home", free("127.0.0.6"), into)
+
+    async def seed() -> None:
+        metainfo, source = describe_path(folder, lambda size: None, version)
+        async with Network(seed=7) as network:
+            config = Tracker.Config(interval_s=10)
+            tracker = network.add("n00", Tracker, ("127.0.0.1", 0), config=config)
+            url = f"http://127.0.0.1:{tracker.me.address[1]}/announce"
+            node = network.add("n01", BitTorrent, ("127.0.0.5", 0))
+            node.protocol.take_part(metainfo, source, (1 << metainfo.count) - 1)
+            torrent = tmp_path / "course.torrent"
+            torrent.write_bytes(replace(metainfo, announce=url).torrent())
+            with source, running(*command, torrent):
+                async with announcing(node, [url], print):
+                    done = tracker.protocol.downloads
+                    assert await network.run_until(lambda: bool(done), 120)
+
+    asyncio.run(seed())
+
+    for one in folder.iterdir():
+        assert (into / "course" / one.name).read_bytes() == one.read_bytes()
+
+
 @needs("transmission-cli", "transmission-cli")
 @thorough  # it decides every ten seconds whom to give to
 def test_we_get_from_transmission(tmp_path: Path) -> None:
     path, theirs = shared(tmp_path, 100_000_000), free("127.0.0.6")
     metainfo, source = describe_path(path, lambda size: None)
     source.close()
-    torrent, home = tmp_path / "lecture.torrent", tmp_path / "transmission"
+    torrent = tmp_path / "lecture.torrent"
     torrent.write_bytes(metainfo.torrent())
-    home.mkdir()
-    off = ("dht", "lpd", "utp", "port-forwarding", "rpc", "blocklist")
-    settings = {"bind-address-ipv4": theirs[0]} | {f"{x}-enabled": False for x in off}
-    (home / "settings.json").write_text(json.dumps(settings))
 
     async def get() -> Path:
         async with Network(seed=7) as network:
@@ -128,8 +200,7 @@ def test_we_get_from_transmission(tmp_path: Path) -> None:
             node.protocol.meet([theirs])
             return await got(network, node, metainfo, tmp_path / "ours")
 
-    options = ("-g", home, "-p", theirs[1], "-w", path.parent, "-v")
-    with running("transmission-cli", *options, torrent):
+    with running(*transmission(tmp_path / "home", theirs, path.parent), "-v", torrent):
         ours = asyncio.run(get())
 
     assert ours.read_bytes() == path.read_bytes()

@@ -100,7 +100,7 @@ class Exchange:
             case m.RejectRequest(index, begin, length):
                 self.getting.on_reject(peer, m.Request(index, begin, length))
             case m.Cancel(index, begin, length):
-                peer.asked.pop(m.Request(index, begin, length), None)
+                self.giving.on_cancel(peer, m.Request(index, begin, length))
             case m.HashRequest():
                 self.giving.on_hash_request(peer, message)
             # The others are hints that we do not take.

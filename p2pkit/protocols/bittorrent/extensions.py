@@ -16,7 +16,8 @@ from ipaddress import ip_address
 from typing import Any
 
 from p2pkit.core import Address, Context, RemoteProtocolError
-from p2pkit.core.libraries import bdecode, bencode
+from p2pkit.core.libraries import bencode
+from p2pkit.protocols.bittorrent import lenient
 from p2pkit.protocols.bittorrent.messages import Extended
 from p2pkit.protocols.bittorrent.metainfo import Magnet
 from p2pkit.protocols.bittorrent.neighbor import Neighbor
@@ -54,12 +55,12 @@ def read_introduction(peer: Neighbor, payload: bytes) -> int:
     """Note what a peer says of itself; return how long its metadata is, if it says."""
     said = _dictionary(payload)
     numbers = said.get(b"m", {})
-    if isinstance(numbers, dict):
-        peer.numbers = {
-            name: numbers[name.encode()]
-            for name in OURS
-            if _is_within(numbers.get(name.encode()), 1, 255)
-        }
+    # A later handshake lists only changes, and 0 turns an extension off.
+    for name in OURS if isinstance(numbers, dict) else ():
+        if _is_within(numbers.get(name.encode()), 1, 255):
+            peer.numbers[name] = numbers[name.encode()]
+        elif name.encode() in numbers:
+            peer.numbers.pop(name, None)
     if _is_within(said.get(b"reqq"), 1, 1 << 16):
         peer.max_requests = said[b"reqq"]
     if peer.address is None and _is_within(said.get(b"p"), 1, 65_535):
@@ -123,7 +124,7 @@ def _unpacked(peer: bytes) -> Address:
 
 
 def _dictionary(payload: bytes) -> dict[bytes, Any]:
-    said = bdecode(payload)
+    said = lenient.decode(payload)
     if not isinstance(said, dict):
         raise RemoteProtocolError("no dictionary")
     return said
@@ -164,7 +165,9 @@ class Metadata:
 
     def meet(self, peer: Neighbor, size: int) -> None:
         """Hear that a neighbor has the dictionary, and how long it is."""
-        if not self.info and NAME in peer.numbers and 0 < size <= MAX_TORRENT_BYTES:
+        if NAME not in peer.numbers:
+            self.forget(peer)
+        elif not self.info and 0 < size <= MAX_TORRENT_BYTES:
             is_first = not self.teachers
             self.teachers.setdefault(peer, size)
             if is_first:
@@ -188,8 +191,7 @@ class Metadata:
 
     def receive(self, peer: Neighbor, payload: bytes) -> None:
         """Handle one message of the extension."""
-        end = end_of_value(payload)
-        said = bdecode(payload[:end])
+        said, end = lenient.value_at(payload, 0)
         kind, part = (
             (said.get(b"msg_type"), said.get(b"piece"))
             if isinstance(said, dict)
@@ -239,30 +241,3 @@ class Metadata:
 
     def _say(self, peer: Neighbor, said: dict[bytes, int], data: bytes = b"") -> None:
         self.ctx.send(peer.stream, Extended(peer.numbers[NAME], bencode(said) + data))
-
-
-def end_of_value(data: bytes) -> int:
-    """Return where the first bencoded value ends: bytes may follow it here.
-
-    Examples
-    --------
-    >>> end_of_value(b"d8:msg_typei1e5:piecei0eeDATA")
-    25
-    """
-    at = depth = 0
-    try:
-        while True:
-            match data[at : at + 1]:
-                case b"d" | b"l":
-                    depth, at = depth + 1, at + 1
-                case b"e":
-                    depth, at = depth - 1, at + 1
-                case b"i":
-                    at = data.index(b"e", at) + 1
-                case _:
-                    colon = data.index(b":", at, at + 8)
-                    at = colon + 1 + int(data[at:colon])
-            if depth <= 0:
-                return at
-    except ValueError as error:
-        raise RemoteProtocolError("not bencoded") from error

@@ -70,6 +70,12 @@ class Giving:
             self._is_answering, self._due_s = True, self.ctx.now()
             self.ctx.after(0.0, self._answer)
 
+    def on_cancel(self, peer: Neighbor, request: m.Request) -> None:
+        """Drop a queued request; with BEP 6 it must still get an answer."""
+        if request in peer.asked:
+            del peer.asked[request]
+            self._reject(peer, request)
+
     def on_hash_request(self, peer: Neighbor, asked: m.HashRequest) -> None:
         """Send hashes of version 2; those of blocks only to whom we give these too."""
         found = self.content.hashes(asked, with_blocks=not peer.am_choking)

@@ -120,7 +120,7 @@ class Tree(Struct, frozen=True):
         """Tell whether content has the right bytes in a piece of the torrent."""
         at, size = index * self.piece_length, self.piece_size(index)
         top = levels(leaves(read, at, size), self.height)[-1][0]
-        return top == split(self.layer)[index - self.first]
+        return self.layer.startswith(top, (index - self.first) * HASH_BYTES)
 
     def answer(self, asked: HashRequest, read: Read, pieces: int) -> bytes:
         """Return hashes that were asked for, and then one a level that lead to the top.

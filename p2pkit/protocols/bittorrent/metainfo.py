@@ -16,32 +16,21 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from hashlib import sha1, sha256
 from types import MappingProxyType
 from typing import Any
-from urllib.parse import parse_qs, quote, urlencode, urlsplit
+from urllib.parse import parse_qsl, quote, urlencode
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from p2pkit.core import Address, format_address, parse_address
+from p2pkit.core import Address, LocalProtocolError, format_address, parse_address
 from p2pkit.core.libraries import bencode
-from p2pkit.protocols.bittorrent import untrusted
+from p2pkit.protocols.bittorrent import lenient, untrusted
 from p2pkit.protocols.bittorrent.hash_trees import Tree
+from p2pkit.protocols.bittorrent.untrusted import File as File
 
 HASH_BYTES = 20
 NONE: Mapping[bytes, bytes] = MappingProxyType({})
 FEWEST_BYTES, MOST_PIECES = 1 << 14, 1_500
 """A piece has at least 16 KiB, and is doubled while there are more than 1,500."""
-
-
-class File(Struct, frozen=True):
-    """One file: its path below the torrent's name, none if it is the only one.
-
-    Padding lets the next file begin with a piece; it is zeros that nobody keeps.
-    """
-
-    path: tuple[str, ...]
-    length: int
-    is_padding: bool = False
-    root: bytes = b""  # of its hashes in version 2
 
 
 class Metainfo(Struct, frozen=True):
@@ -59,15 +48,20 @@ class Metainfo(Struct, frozen=True):
     web_seeds: tuple[str, ...] = ()  # web servers that have the content (BEP 19)
     sha256: bytes = b""  # the infohash of version 2, if the torrent is of that too
     trees: tuple[Tree, ...] = ()  # the hashes of version 2, as far as they are known
+    notes: tuple[str, ...] = ()  # which names had to be changed, for the user
 
     @classmethod
     def read(cls, torrent: bytes) -> Metainfo:
         """Return what a torrent file says, or raise `LocalProtocolError`."""
         whole = untrusted.dictionary(torrent)
         announce, *others = untrusted.trackers(whole) or ("",)
+        is_canonical = bencode(whole) == torrent
         info = bencode(whole.get(b"info", {}))
-        found = cls.of(info, untrusted.layers(whole))
-        untrusted.require_layers(not found.unknown)
+        if not is_canonical:  # the infohash is that of the original bytes
+            info = lenient.spans(torrent).get(b"info", info)
+        layers = untrusted.layers(whole)
+        found = cls.of(info, layers)  # peers supply the layers that are left out
+        untrusted.require_layers(not any(x.root in layers for x in found.unknown))
         seeds = untrusted.web_seeds(whole)
         return replace(found, announce=announce, others=tuple(others), web_seeds=seeds)
 
@@ -78,21 +72,25 @@ class Metainfo(Struct, frozen=True):
         `layers`: what stands beside it in version 2, the hashes of pieces.
         """
         said = untrusted.info(info)
-        name, size = untrusted.name(said[b"name"]), said[b"piece length"]
-        rooted = [File(*one) for one in untrusted.file_tree(said)]
-        if len(rooted) == 1 and len(rooted[0].path) == 1 and b"files" not in said:
+        listing, size = untrusted.Listing(), said[b"piece length"]
+        name = listing.name(untrusted.preferred(said, b"name"), sha1(info).hexdigest())
+        is_second = untrusted.is_second(said)
+        rooted = list((listing if is_second else untrusted.Listing()).file_tree(said))
+        # Version 2 lists a single file under the torrent's own name.
+        if [one.path for one in rooted] == [(name,)] and b"files" not in said:
             rooted = [replace(rooted[0], path=())]
-        if untrusted.is_second(said):
+        if is_second:
             files = tuple(aligned(rooted, size))
         else:
-            files = _with_roots([File(*one) for one in untrusted.files(said)], rooted)
+            files = _with_roots(list(listing.files(said)), rooted)
         length = sum(one.length for one in files)
         untrusted.require_hashes(said, length)
         trees, hashes = tuple(_trees(files, size, layers)), said.get(b"pieces", b"")
         if hashes and not all(one.layer for one in trees):
             trees = ()  # those of version 1 do
         second = sha256(info).digest() if rooted else b""
-        return cls(info, name, size, hashes, files, length, sha256=second, trees=trees)
+        found = cls(info, name, size, hashes, files, length, sha256=second, trees=trees)
+        return replace(found, notes=tuple(listing.notes))
 
     @property
     def infohash(self) -> bytes:
@@ -136,16 +134,18 @@ class Metainfo(Struct, frozen=True):
     def torrent(self) -> bytes:
         """Return the torrent file."""
         announce = {b"announce": self.announce.encode()} if self.announce else {}
-        # The info dictionary has to come out as it was, and bencoding has one way only.
         whole: dict[bytes, Any] = {**announce, b"created by": b"p2pkit"}
-        whole[b"info"] = untrusted.dictionary(self.info)
+        if self.others:
+            whole[b"announce-list"] = [[one.encode()] for one in self.trackers]
         if self.web_seeds:
             whole[b"url-list"] = [one.encode() for one in self.web_seeds]
         if self.trees:
             whole[b"piece layers"] = {
                 x.root: x.layer for x in self.trees if x.count > 1
             }
-        return bencode(whole)
+        # The info dictionary keeps its original bytes, for they are what is hashed.
+        parts = {key: bencode(one) for key, one in whole.items()} | {b"info": self.info}
+        return b"d%se" % b"".join(bencode(key) + parts[key] for key in sorted(parts))
 
     def link(self, peers: Sequence[Address] = ()) -> Magnet:
         """Return what names the torrent, and peers that have the content."""
@@ -168,8 +168,8 @@ def _with_roots(files: list[File], rooted: list[File]) -> tuple[File, ...]:
         one if one.is_padding else replace(one, root=next(roots, one).root)
         for one in files
     ]
-    plain = [replace(one, root=b"") for one in rooted]
-    is_same = [one for one in files if not one.is_padding] == plain
+    plain = [(one.path, one.length) for one in files if not one.is_padding]
+    is_same = plain == [(one.path, one.length) for one in rooted]
     return tuple(found if is_same else files)
 
 
@@ -216,11 +216,10 @@ def describe(
     if pieces := b"".join(hashes):
         info[b"pieces"] = pieces
         if paths == [[]]:
-            info[b"length"] = files[0].length
+            info |= _entry(files[0])
         else:
             info[b"files"] = [
-                {b"length": one.length, b"path": path}
-                | ({b"attr": b"p"} if one.is_padding else {})
+                _entry(one) | {b"path": path}
                 for one, path in zip(files, paths, strict=True)
             ]
     if layers:
@@ -231,8 +230,19 @@ def describe(
                 for part in path or [info[b"name"]]:
                     folder = folder.setdefault(part, {})
                 root = {b"pieces root": one.root} if one.length else {}
-                folder[b""] = {b"length": one.length, **root}
+                folder[b""] = _entry(one) | root
     return Metainfo.of(bencode(info), layers)
+
+
+def _entry(file: File) -> dict[bytes, Any]:
+    """Return a file's length and its attributes (BEP 47)."""
+    entry: dict[bytes, Any] = {b"length": file.length}
+    if file.link is not None:
+        target = [part.encode(errors="replace") for part in file.link]
+        entry |= {b"attr": b"l", b"symlink path": target}
+    elif file.is_padding or file.is_executable:
+        entry[b"attr"] = b"p" if file.is_padding else b"x"
+    return entry
 
 
 def usual_piece_length(length: int) -> int:
@@ -244,7 +254,7 @@ def usual_piece_length(length: int) -> int:
     (16384, 8388608)
     """
     size = FEWEST_BYTES
-    while length > MOST_PIECES * size and size < untrusted.MAX_PIECE_BYTES:
+    while length > MOST_PIECES * size and size < 1 << 26:
         size *= 2
     return size
 
@@ -268,6 +278,7 @@ class Magnet(Struct, frozen=True):
     # That of version 2, if known; the other is its beginning if there is no version 1
     sha256: bytes = b""
     web_seeds: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()  # what in the link is not used, for the user
 
     @property
     def names(self) -> tuple[bytes, ...]:
@@ -283,12 +294,23 @@ class Magnet(Struct, frozen=True):
     @classmethod
     def read(cls, link: str) -> Magnet:
         """Return what a link says; `LocalProtocolError` if it names no torrent."""
-        said = parse_qs(urlsplit(link).query)
-        infohash, second = untrusted.infohashes(said.get("xt", []))
-        name = next(iter(said.get("dn", [])), "")
-        peers = tuple(map(parse_address, said.get("x.pe", [])))
-        others = tuple(said.get("tr", [])), second, tuple(said.get("ws", []))
-        return cls(infohash, name, peers, *others)
+        query = link.strip().partition("?")[2].replace("&amp;", "&")
+        said: dict[str, dict[str, None]] = {}
+        for key, value in parse_qsl(query):  # a key may be numbered, as in xt.1
+            key = key.lower().rstrip("0123456789").rstrip(".")
+            said.setdefault(key, {})[value.strip()] = None
+        topics = [one.partition("#")[0] for one in said.get("xt", ())]
+        infohash, second = untrusted.infohashes(topics)
+        notes = ["the link selects files (so=), but all are fetched"] * ("so" in said)
+        peers = []
+        for one in said.get("x.pe", ()):
+            try:
+                peers.append(parse_address(one))
+            except LocalProtocolError:
+                notes.append(f"the peer {one[:60]!r} is skipped: it is not IP:PORT")
+        name = next(iter(said.get("dn", ())), "")
+        trackers, seeds = tuple(said.get("tr", ())), tuple(said.get("ws", ()))
+        return cls(infohash, name, tuple(peers), trackers, second, seeds, tuple(notes))
 
     def __str__(self) -> str:
         kinds = (

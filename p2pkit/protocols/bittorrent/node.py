@@ -105,6 +105,7 @@ class BitTorrent(Protocol):
         self._calling: set[Address] = set()  # streams of ours without a handshake yet
         self._refused: set[Address] = set()  # in vain; called again in the next round
         self._secretive = Recent[Address, None](MAX_KNOWN)  # hang up on open words
+        self._invited = Recent[Address, None](MAX_KNOWN)  # for a seeder to call, once
         self._strangers: dict[Address, int] = {}  # all such streams, and since when
         self.is_private = False  # then its tracker alone names peers (BEP 27)
         self._rounds = 0
@@ -157,6 +158,9 @@ class BitTorrent(Protocol):
         """
         if self.exchange is not None:
             self._refuse_another()
+        if metainfo.unknown:
+            reason = "the torrent has no piece layers: learn(metainfo.link()) gets them"
+            raise LocalProtocolError(reason)
         self._begin(metainfo.link(), metainfo.info)
         self.is_private = metainfo.is_private
         content = Content(metainfo, store, pieces)
@@ -182,9 +186,25 @@ class BitTorrent(Protocol):
             self.exchange.use(self.config)
 
     def meet(self, peers: Sequence[Address]) -> None:
-        """Hear where peers may be, and call them if we lack something."""
+        """Connect to peers that a tracker, the DHT or the user names.
+
+        A seeder connects too, once: a leecher may be unable to reach it.
+        """
         if self.config.grow:
+            for address in peers if self.complete.done else ():
+                self._invited.put(address, None)
             self._remember(peers)
+
+    def leave_swarm(self) -> None:
+        """Drop and forget all peers, as BEP 27 demands when the tracker changes."""
+        self.known.clear()
+        self._invited.clear()
+        for peer in list(self.peers.values()):
+            self.drop(peer)
+
+    def is_banned(self, peer_id: bytes) -> bool:
+        """Return whether a peer was banned for sending corrupt data."""
+        return peer_id in self._banned
 
     def _remember(self, peers: Sequence[Address]) -> None:
         me, known = self.ctx.me.address, self.known
@@ -204,7 +224,7 @@ class BitTorrent(Protocol):
         if self.metadata is None:
             return "a torrent"
         if not (self.peers or self.known):
-            return "somebody who names a peer"
+            return "a peer: no tracker or DHT node has named one"
         if not self.peers:
             return f"a peer: none answers at {len(self.known)} known addresses"
         if self.exchange is None:
@@ -258,6 +278,7 @@ class BitTorrent(Protocol):
             self._secretive.pop(stream, None)
         else:
             self._refused.discard(stream)
+            self._invited.put(stream, None)
             self._call_peers()
 
     def _whisper(self, stream: Address) -> None:
@@ -350,15 +371,17 @@ class BitTorrent(Protocol):
         return "too many peers"
 
     def _call_peers(self) -> None:
-        """Open streams to peers that we know, while we lack something."""
-        if self.metadata is None or self.complete.done:
+        """Connect to known peers; a seeder only to those that `meet` has named."""
+        if self.metadata is None or (self.complete.done and not self._invited):
             return
         taken = {one.address for one in self.peers.values()}
         taken |= self._calling | self._refused
         for address in self.known:
             if len(self.peers) + len(self._calling) >= self.config.max_peers:
                 return
-            if address not in taken and address not in self._banned:
+            is_wanted = address in self._invited or not self.complete.done
+            self._invited.pop(address, None)
+            if is_wanted and address not in taken and address not in self._banned:
                 self._calling.add(address)
                 self.ctx.connect(address)
 
@@ -401,7 +424,8 @@ class BitTorrent(Protocol):
             self.metadata.receive(peer, payload)
         elif number == extensions.OURS["ut_pex"]:
             named = extensions.read_peers(payload)
-            self.meet([] if self.is_private else named)
+            if self.config.grow:
+                self._remember([] if self.is_private else named)
         else:
             raise RemoteProtocolError("unknown extension")
 
@@ -461,6 +485,7 @@ class BitTorrent(Protocol):
         except LocalProtocolError as error:
             self.learned.fail(error)
             return
+        self.is_private = metainfo.is_private
         if metainfo.unknown:
             known = partial(self._on_hashes, metainfo)
             self.hashes = Learning(

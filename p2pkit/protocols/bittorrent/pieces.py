@@ -172,15 +172,31 @@ class Content:
             raise RemoteProtocolError("no such piece")
         return index
 
+    @property
+    def missing_bytes(self) -> int:
+        """The bytes of files in the missing pieces; padding does not count."""
+        missing, size = set(numbers(self.missing)), self.metainfo.piece_length
+        found = at = 0
+        for one in self.metainfo.files:
+            end = at + one.length
+            for index in () if one.is_padding else range(at // size, -(-end // size)):
+                if index in missing:
+                    found += min(end, (index + 1) * size) - max(at, index * size)
+            at = end
+        return found
+
     def read(self, request: Request) -> bytes:
-        """Return a block; nothing if we lack it, or somebody has cut the file."""
-        end = request.begin + request.length
-        if not (self.pieces >> request.index & 1) or end > self.metainfo.piece_size(
-            request.index
-        ):
+        """Return a block; nothing if we lack it, or if the file was truncated."""
+        metainfo, end = self.metainfo, request.begin + request.length
+        size = metainfo.piece_size(request.index)
+        # In version 2 a file's last piece is short, but libtorrent 2.0 asks for whole
+        # blocks there and expects zeros after the file's end.
+        allowed = size if metainfo.hashes else metainfo.piece_length
+        if not (self.pieces >> request.index & 1) or end > allowed:
             return b""
-        block = self.store.read(self._place(request), request.length)
-        return block if len(block) == request.length else b""
+        length = max(0, min(end, size) - request.begin)
+        block = self.store.read(self._place(request), length)
+        return block.ljust(request.length, b"\0") if len(block) == length else b""
 
     def hashes(self, asked: HashRequest, *, with_blocks: bool) -> bytes:
         """Return hashes of version 2; nothing if we lack them."""

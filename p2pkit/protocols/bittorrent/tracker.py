@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from hashlib import sha1
 from ipaddress import ip_address
-from typing import Annotated, Any, ClassVar
+from typing import Annotated, Any, ClassVar, NamedTuple
 from urllib.parse import parse_qs, urlsplit
 
 from msgspec import Meta
@@ -32,7 +32,8 @@ from p2pkit.core import (
     Settings,
     format_address,
 )
-from p2pkit.core.libraries import Bencodable, bdecode, bencode
+from p2pkit.core.libraries import Bencodable, bencode
+from p2pkit.protocols.bittorrent import lenient
 from p2pkit.protocols.bittorrent import udp_tracker as udp
 from p2pkit.protocols.bittorrent.extensions import MOST_TOLD, SIX, packed, unpacked
 from p2pkit.protocols.http import HttpFraming
@@ -248,19 +249,37 @@ class Tracker(Protocol):
         return seeders, self.downloads.get(infohash, 0), len(left) - seeders
 
 
-def read_answer(body: bytes) -> tuple[list[Address], float]:
-    """Return the peers that a tracker names over HTTP, and when to ask again.
+class TrackerReply(NamedTuple):
+    """What a tracker answers to an announce."""
 
-    They are a few bytes each (BEP 23, BEP 7), or dictionaries (BEP 3).
-    """
-    said = bdecode(body)
-    peers = said.get(b"peers") if isinstance(said, dict) else None
-    if not isinstance(peers, bytes | list):
-        raise RemoteProtocolError("the tracker names no peers")
-    found = unpacked(peers) if isinstance(peers, bytes) else list(_listed(peers))
-    six, interval = said.get(b"peers6"), said.get(b"interval")
-    found += unpacked(six, SIX) if isinstance(six, bytes) else []
-    return found, float(interval) if type(interval) is int else 0.0
+    peers: list[Address]
+    interval_s: float = 0.0
+    min_interval_s: float = 0.0
+    failure: str = ""
+    warning: str = ""
+    tracker_id: bytes = b""
+
+
+def read_reply(body: bytes) -> TrackerReply:
+    """Decode an HTTP tracker's reply; peers are compact (BEP 23, 7) or dictionaries."""
+    said = lenient.decode(body)
+    known = {b"peers", b"peers6", b"interval", b"failure reason"}
+    if not isinstance(said, dict) or known.isdisjoint(said):
+        raise RemoteProtocolError("not a tracker's reply")
+
+    def field(key: bytes, default: Any) -> Any:
+        return said[key] if type(said.get(key)) is type(default) else default
+
+    peers = unpacked(field(b"peers", b"")) + list(_listed(field(b"peers", [])))
+    peers += unpacked(field(b"peers6", b""), SIX)
+    times = (min(field(key, 0), 86_400) for key in (b"interval", b"min interval"))
+    failure, warning = (
+        field(key, b"")[:200].decode(errors="replace")
+        for key in (b"failure reason", b"warning message")
+    )
+    interval_s, min_interval_s = times
+    tracker_id = field(b"tracker id", b"")[:200]
+    return TrackerReply(peers, interval_s, min_interval_s, failure, warning, tracker_id)
 
 
 def _listed(peers: list[Any]) -> Iterator[Address]:

@@ -1,7 +1,8 @@
-"""What a stranger's torrent may say: the checks beside ``metainfo.py``.
+"""Validation of torrents from others, for ``metainfo.py``.
 
-A torrent chooses the names of files on our disk and how much we keep in memory. So each
-part is looked at before it is used, and what makes no sense ends in one sentence.
+A torrent chooses file names on our disk and how much memory we use. Like libtorrent, we
+accept sloppy encoding and replace unusable names; each replacement leaves a note. What
+is inconsistent or too large raises `LocalProtocolError`.
 """
 
 from __future__ import annotations
@@ -9,35 +10,58 @@ from __future__ import annotations
 from base64 import b32decode
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from pathlib import PurePosixPath
 from typing import Any, NoReturn
 
+from msgspec import Struct
+
 from p2pkit.core import LocalProtocolError, RemoteProtocolError
-from p2pkit.core.libraries import bdecode
+from p2pkit.protocols.bittorrent import lenient
 
 MAX_TORRENT_BYTES = 1 << 25
-"""Longest torrent taken: 32 MB describe some terabytes."""
+"""32 MiB describe some terabytes."""
 
-MAX_FILES = 100_000
-MIN_PIECE_BYTES, MAX_PIECE_BYTES = 1 << 10, 1 << 26
+MAX_VALUES = 5_000_000
+"""Maximum bencoded values in a torrent; this bounds the memory for decoding."""
+
+MAX_FILES, MAX_FOLDERS, MAX_DEPTH, MAX_NOTES = 100_000, 200_000, 100, 20
+MAX_PIECE_BYTES = 1 << 30
 MIN_TREE_BYTES = 1 << 14
-"""Version 2 has a hash for so many."""
+"""Version 2 has a hash for every so many bytes."""
 
-MAX_DEPTH = 100
 MAX_PIECES = 1 << 20
-"""More would not fit the longest bitfield that is taken."""
+"""More would not fit the longest bitfield that we accept."""
 
 SHA256 = "1220"
-"""Of a hash in a link: which kind it is, and that it has 32 bytes."""
+"""The multihash prefix in a magnet link: SHA-256, 32 bytes."""
 
-MAX_NAME_BYTES = 255
-"""Longest name that file systems take."""
+BITCOMET_PADDING = b"_____padding_file_"
+
+MAX_NAME_BYTES, SHORTENED_BYTES = 255, 240
+"""The longest name that file systems accept, and what longer ones are cut to."""
+
+
+class File(Struct, frozen=True):
+    """One file: its path below the torrent's name, empty if it is the only one.
+
+    Padding lets the next file begin with a piece; it is zeros that are not stored.
+    """
+
+    path: tuple[str, ...]
+    length: int
+    is_padding: bool = False
+    root: bytes = b""  # of its hashes in version 2
+    is_executable: bool = False
+    link: tuple[str, ...] | None = None  # a symlink's target, below the torrent's name
 
 
 def dictionary(data: bytes) -> dict[bytes, Any]:
     """Return the dictionary in some bytes."""
     require_size(len(data))
+    if sum(map(data.count, b"ldi:")) > MAX_VALUES:  # each value has one of these
+        _refuse(f"it has more than {MAX_VALUES:,} values")
     try:
-        found = bdecode(data)
+        found = lenient.decode(data)
     except RemoteProtocolError:
         found = None
     if not isinstance(found, dict):
@@ -48,23 +72,26 @@ def dictionary(data: bytes) -> dict[bytes, Any]:
 def require_size(size: int) -> None:
     """Raise `LocalProtocolError` for a torrent that is too long to be read."""
     if size > MAX_TORRENT_BYTES:
-        _refuse(f"it has {size:,} bytes, and {MAX_TORRENT_BYTES:,} are taken")
+        _refuse(f"it has {size:,} bytes, and the limit is {MAX_TORRENT_BYTES:,}")
+
+
+def _urls(named: Any, depth: int = 2) -> Iterator[str]:
+    if isinstance(named, bytes) and named.strip():
+        yield named.decode(errors="replace").strip()
+    elif isinstance(named, list) and depth:
+        for one in named:
+            yield from _urls(one, depth - 1)
 
 
 def trackers(whole: dict[bytes, Any]) -> tuple[str, ...]:
     """Return the trackers that a torrent names, in its order (BEP 3, 12)."""
-    named, tiers = [whole.get(b"announce")], whole.get(b"announce-list")
-    for tier in tiers if isinstance(tiers, list) else ():
-        named += tier if isinstance(tier, list) else ()
-    said = [text(one) for one in named if isinstance(one, bytes)]
-    return tuple(dict.fromkeys(filter(None, said)))
+    named = [*_urls(whole.get(b"announce")), *_urls(whole.get(b"announce-list"))]
+    return tuple(dict.fromkeys(url for url in named if ":" in url))
 
 
 def web_seeds(whole: dict[bytes, Any]) -> tuple[str, ...]:
     """Return the web servers that have the content too (BEP 19)."""
-    named = whole.get(b"url-list", [])
-    said = [text(x) for x in (named if isinstance(named, list) else [named]) if x]
-    return tuple(one for one in said if one.startswith(("http://", "https://")))
+    return tuple(dict.fromkeys(_urls(whole.get(b"url-list"))))
 
 
 def info(data: bytes) -> dict[bytes, Any]:
@@ -75,19 +102,24 @@ def info(data: bytes) -> dict[bytes, Any]:
         _refuse(f"it is of version {version!r:.20}, and 1 and 2 are known")
     hashes = said.get(b"file tree" if is_second(said) else b"pieces")
     is_fit = isinstance(hashes, dict if is_second(said) else bytes)
-    if not is_fit or not isinstance(said.get(b"name"), bytes):
+    if not is_fit or not isinstance(preferred(said, b"name"), bytes):
         _refuse("its name or the hashes of its pieces are missing")
-    least = MIN_TREE_BYTES if is_second(said) else MIN_PIECE_BYTES
+    least = MIN_TREE_BYTES if is_second(said) else 1
     if type(size) is not int or not least <= size <= MAX_PIECE_BYTES:
-        most = f"from {least:,} to {MAX_PIECE_BYTES:,}"
-        _refuse(f"its pieces have {size} bytes each, and {most} are taken")
+        allowed = f"{least:,} to {MAX_PIECE_BYTES:,}"
+        _refuse(f"its pieces have {size!r:.20} bytes each, and {allowed} are allowed")
     if is_second(said) and size & (size - 1):
         _refuse(f"its pieces have {size} bytes each, which is no power of two")
     return said
 
 
+def preferred(said: dict[bytes, Any], key: bytes) -> Any:
+    """Return a name or path; clients that use a code page add it again in UTF-8."""
+    return said.get(key + b".utf-8") or said.get(key)
+
+
 def is_second(said: dict[bytes, Any]) -> bool:
-    """Tell whether an info dictionary is of version 2 alone (BEP 52)."""
+    """Return whether an info dictionary is of version 2 alone (BEP 52)."""
     return said.get(b"meta version") == 2 and b"pieces" not in said
 
 
@@ -97,14 +129,16 @@ def require_hashes(said: dict[bytes, Any], length: int) -> None:
     if not length:
         _refuse("it has no content")
     hashes = pieces if is_second(said) else len(said[b"pieces"]) / 20
-    if hashes != pieces or pieces > MAX_PIECES:
+    if hashes != pieces:
         _refuse(f"{length:,} bytes do not make as many pieces as it has hashes")
+    if pieces > MAX_PIECES:
+        _refuse(f"it has {pieces:,} pieces, and the limit is {MAX_PIECES:,}")
 
 
-def require_layers(is_known: bool) -> None:
+def require_layers(are_right: bool) -> None:
     """Raise `LocalProtocolError` if hashes of version 2 are not those of its files."""
-    if not is_known:
-        _refuse("hashes of its pieces are missing, or do not fit those of its files")
+    if not are_right:
+        _refuse("the hashes of its pieces do not fit those of its files")
 
 
 def layers(whole: dict[bytes, Any]) -> dict[bytes, bytes]:
@@ -115,62 +149,147 @@ def layers(whole: dict[bytes, Any]) -> dict[bytes, bytes]:
     return {root: one for root, one in said.items() if isinstance(one, bytes)}
 
 
-def files(said: dict[bytes, Any]) -> Iterator[tuple[tuple[str, ...], int, bool]]:
-    """Yield path, length and whether it is padding, for each file."""
-    listed = said.get(b"files")
-    if listed is None:
-        yield (), _length(said), False
-        return
-    if not isinstance(listed, list) or len(listed) > MAX_FILES:
-        many = f"{len(listed):,} files" if isinstance(listed, list) else "no list"
-        _refuse(f"it lists {many}, and up to {MAX_FILES:,} are taken")
-    taken: dict[tuple[str, ...], bool] = {}  # whether it is a file, or a folder
-    for one in listed:
-        if not isinstance(one, dict) or not isinstance(one.get(b"path"), list):
-            _refuse("one of its files has no path")
-        is_padding = "p" in text(one.get(b"attr", b""))
-        path = tuple(name(part) for part in one[b"path"])
-        if not is_padding:
-            _take(taken, path)
-        yield path, _length(one), is_padding
+class Listing:
+    """Turns a torrent's files into paths that stay inside one folder and do not clash.
 
-
-def file_tree(
-    said: dict[bytes, Any],
-) -> Iterator[tuple[tuple[str, ...], int, bool, bytes]]:
-    """Yield path, length, no padding and the root of its hashes, for each file.
-
-    Nothing unless the torrent is of version 2.
+    `notes` describes the first names that had to be changed.
     """
-    taken: dict[tuple[str, ...], bool] = {}
-    tree = said.get(b"file tree") if said.get(b"meta version") == 2 else None
-    waiting: list[tuple[tuple[str, ...], Any]] = [((), tree)] if tree else []
-    while waiting:
-        path, entry = waiting.pop()
-        if not isinstance(entry, dict) or len(path) > MAX_DEPTH:
-            _refuse("one of its folders is none, or too deep")
-        if b"" not in entry:
-            inside = [((*path, name(part)), one) for part, one in entry.items()]
-            waiting += reversed(inside)
-            continue
-        one = entry[b""]
-        if len(entry) > 1 or not isinstance(one, dict) or len(taken) > MAX_FILES:
-            _refuse(f"{'/'.join(path)!r} is no file, or there are too many")
-        _take(taken, path)
-        length, root = _length(one), one.get(b"pieces root", b"")
-        if length and not (isinstance(root, bytes) and len(root) == 32):
-            _refuse(f"{'/'.join(path)!r} has no hash")
-        yield path, length, False, root if length else b""
+
+    def __init__(self) -> None:
+        self.notes: list[str] = []
+        # By folder number and name: the number of a folder, or 0 for a file.
+        self._entries: dict[tuple[int, str], int] = {}
+        self._copies: dict[tuple[int, str], int] = {}
+
+    def name(self, part: Any, otherwise: str = "_") -> str:
+        """Return one part of a path as a name that a file can have."""
+        if not isinstance(part, bytes):
+            _refuse("a file name is not a string")
+        given = part.decode(errors="replace")
+        name = given.replace("/", "").replace("\\", "").replace("\0", "")
+        name = otherwise if name in ("", ".", "..") else name
+        if len(name.encode()) > MAX_NAME_BYTES:
+            name = shortened(name)
+        if name != given:
+            self._note(f"the name {given[:60]!r} is saved as {name[:60]!r}")
+        return name
+
+    def files(self, said: dict[bytes, Any]) -> Iterator[File]:
+        """Yield the files of version 1."""
+        listed = said.get(b"files")
+        if listed is None:
+            yield File((), _length(said), is_executable=b"x" in _attributes(said))
+            return
+        if not isinstance(listed, list) or len(listed) > MAX_FILES:
+            many = f"{len(listed):,} files" if isinstance(listed, list) else "no list"
+            _refuse(f"it lists {many}, and the limit is {MAX_FILES:,} files")
+        for one in listed:
+            path = preferred(one, b"path") if isinstance(one, dict) else None
+            last = path[-1] if path and isinstance(path, list) else None
+            is_bitcomet = isinstance(last, bytes) and last.startswith(BITCOMET_PADDING)
+            if is_bitcomet or (isinstance(one, dict) and b"p" in _attributes(one)):
+                yield File((".pad", str(_length(one))), _length(one), is_padding=True)
+                continue
+            if not isinstance(path, list):
+                _refuse("one of its files has no path")
+            yield from self._file(path, one, b"")
+
+    def file_tree(self, said: dict[bytes, Any]) -> Iterator[File]:
+        """Yield the files of version 2, if the torrent has those."""
+        tree = said.get(b"file tree") if said.get(b"meta version") == 2 else None
+        path: list[bytes] = []
+        folders, count = [iter(tree.items())] if isinstance(tree, dict) else [], 0
+        while folders:
+            part, entry = next(folders[-1], (None, None))
+            del path[len(folders) - 1 :]
+            if part is None:
+                folders.pop()
+                continue
+            path.append(part)
+            if not isinstance(entry, dict) or len(path) > MAX_DEPTH:
+                _refuse(f"its file tree is malformed, or deeper than {MAX_DEPTH}")
+            one = entry.get(b"")
+            if not isinstance(one, dict) or b"" in one:
+                folders.append(iter(entry.items()))
+                continue
+            shown, count = b"/".join(path).decode(errors="replace")[:80], count + 1
+            if len(entry) > 1 or count > MAX_FILES:
+                _refuse(f"{shown!r} is no file, or there are more than {MAX_FILES:,}")
+            root = one.get(b"pieces root")
+            has_content = b"l" not in _attributes(one) and _length(one) > 0
+            if has_content and not (isinstance(root, bytes) and len(root) == 32):
+                _refuse(f"{shown!r} has no hash")
+            yield from self._file(path, one, bytes(root or b"") if has_content else b"")
+
+    def _file(
+        self, parts: Sequence[Any], said: dict[bytes, Any], root: bytes
+    ) -> Iterator[File]:
+        if not 0 < len(parts) <= MAX_DEPTH:
+            _refuse(
+                f"a path has {len(parts):,} parts, and 1 to {MAX_DEPTH} are allowed"
+            )
+        path, attributes = self._unique(list(map(self.name, parts))), _attributes(said)
+        target = said.get(b"symlink path")
+        if b"l" not in attributes:
+            yield File(path, _length(said), False, root, b"x" in attributes)
+        elif (link := self._target(path, target)) is not None:
+            yield File(path, 0, link=link)
+        else:
+            self._note(f"the link {'/'.join(path)[:60]!r} is skipped: it leads outside")
+
+    def _target(self, path: tuple[str, ...], parts: Any) -> tuple[str, ...] | None:
+        """Return a link's target below the torrent's folder; None if it has none.
+
+        BEP 47 counts from that folder. With ``..`` it can only count from the link.
+        """
+        if not isinstance(parts, list) or not 0 < len(parts) <= MAX_DEPTH:
+            return None
+        found = list(path[:-1]) if b".." in parts else []
+        for part in parts:
+            if part == b".." and found:
+                found.pop()
+            elif not isinstance(part, bytes) or part == b".." or b"/" in part:
+                return None
+            elif part != b".":
+                found.append(self.name(part))
+        return tuple(found) if parts[0] else None
+
+    def _unique(self, path: list[str]) -> tuple[str, ...]:
+        """Enter a path; a name that is taken gets a number before its extension."""
+        folder = 0
+        for at, name in enumerate(path):
+            is_file, key = at == len(path) - 1, (folder, name)
+            while (folder, path[at]) in self._entries and (
+                is_file or not self._entries[folder, path[at]]
+            ):
+                self._copies[key] = self._copies.get(key, 0) + 1
+                given = PurePosixPath(shortened(name))
+                path[at] = f"{given.stem}.{self._copies[key]}{given.suffix}"
+            if path[at] != name:
+                self._note(f"a second {name[:60]!r} is saved as {path[at][:60]!r}")
+                self._copies[key] -= not is_file  # its other files go there too
+            number = 0 if is_file else len(self._entries) + 1
+            folder = self._entries.setdefault((folder, path[at]), number)
+        if len(self._entries) > MAX_FILES + MAX_FOLDERS:
+            _refuse(f"it has more than {MAX_FOLDERS:,} folders")
+        return tuple(path)
+
+    def _note(self, note: str) -> None:
+        if len(self.notes) < MAX_NOTES and note not in self.notes:
+            self.notes.append(note)
 
 
-def _take(taken: dict[tuple[str, ...], bool], path: tuple[str, ...]) -> None:
-    """Note a file and its folders; no path may be both, and none two files."""
-    clashes = not path or path in taken
-    taken[path] = True
-    for end in range(1, len(path)):
-        clashes |= taken.setdefault(path[:end], False)
-    if clashes:
-        _refuse(f"two of its files would be at {'/'.join(path) or 'no path'!r}")
+def shortened(name: str, size: int = SHORTENED_BYTES) -> str:
+    """Return a name cut to so many bytes, with its extension."""
+    if len(name.encode()) <= size:
+        return name
+    suffix = PurePosixPath(name).suffix if "." in name[-10:] else ""
+    return name.encode()[: size - len(suffix.encode())].decode(errors="ignore") + suffix
+
+
+def _attributes(one: dict[bytes, Any]) -> bytes:
+    attributes = one.get(b"attr")
+    return attributes if isinstance(attributes, bytes) else b""
 
 
 def _length(one: dict[bytes, Any]) -> int:
@@ -178,22 +297,6 @@ def _length(one: dict[bytes, Any]) -> int:
     if type(length) is not int or length < 0:
         _refuse("one of its files has no length")
     return length
-
-
-def name(part: Any) -> str:
-    """Return one part of a path, if it names something inside the folder."""
-    said = text(part)
-    is_way = said in ("", ".", "..") or any(one in said for one in "/\\\0")
-    if is_way or len(said.encode()) > MAX_NAME_BYTES:
-        _refuse(f"{said[:60]!r} is no name for a file inside a folder")
-    return said
-
-
-def text(said: Any) -> str:
-    """Return a text; what is no UTF-8 in it is replaced."""
-    if not isinstance(said, bytes):
-        _refuse("it has something else where a text belongs")
-    return said.decode(errors="replace")
 
 
 def infohashes(topics: Sequence[str]) -> tuple[bytes, bytes]:
@@ -204,24 +307,24 @@ def infohashes(topics: Sequence[str]) -> tuple[bytes, bytes]:
     """
     first = second = b""
     for one in topics:
-        kind, _, digits = one.rpartition(":")
-        with suppress(ValueError):
-            if kind.lower() == "urn:btih":
+        kind, _, digits = one.strip().lower().rstrip("/").rpartition(":")
+        with suppress(ValueError):  # another topic may be usable; see below
+            if kind == "urn:btih":
                 is_hex = len(digits) == 40
-                found = bytes.fromhex(digits) if is_hex else b32decode(digits)
+                found = bytes.fromhex(digits) if is_hex else b32decode(digits.upper())
                 first = first or (found if len(found) == 20 else b"")
-            elif kind.lower() == "urn:btmh" and digits.startswith(SHA256):
+            elif kind == "urn:btmh" and digits.startswith(SHA256):
                 found = bytes.fromhex(digits.removeprefix(SHA256))
                 second = second or (found if len(found) == 32 else b"")
     if not (first or second):
         reason = (
-            "the magnet link names no torrent: it has xt=urn:btih: and 40 hexadecimal "
-            "digits, or xt=urn:btmh:1220 and 64"
+            "the magnet link names no torrent: it needs xt=urn:btih: with 40 "
+            "hexadecimal or 32 base 32 digits, or xt=urn:btmh:1220 with 64"
         )
         raise LocalProtocolError(reason)
     return first or second[:20], second
 
 
 def _refuse(why: str) -> NoReturn:
-    reason = f"this torrent is not taken: {why}"
+    reason = f"cannot use this torrent: {why}"
     raise LocalProtocolError(reason)

@@ -158,19 +158,19 @@ def test_other_content_of_that_name_is_left_alone(
     assert (tmp_path / "lecture.mp4").read_bytes() == b"my own"
 
 
-def test_a_torrent_that_leads_out_of_the_folder_is_one_sentence(
+def test_a_name_that_leads_out_of_the_folder_is_changed_with_a_note(
     p2pkit: Any, tmp_path: Path
 ) -> None:
     info = {b"length": 5, b"name": b"../x", b"piece length": 1 << 14}
     torrent = tmp_path / "bad.torrent"
-    torrent.write_bytes(bencode({b"info": {**info, b"pieces": bytes(20)}}))
+    whole = {b"info": {**info, b"pieces": bytes(20)}, b"announce": b"wss://127.0.0.1"}
+    torrent.write_bytes(bencode(whole))
 
-    done = get(p2pkit, torrent, tmp_path / "in", "--peer", "127.0.0.1:9")
+    done = get(p2pkit, torrent, tmp_path / "in")
 
     assert (done.returncode, done.stdout) == (1, "")
-    assert done.stderr.count("\n") == 1
-    assert "'../x' is no name for a file" in done.stderr
-    assert list(tmp_path.iterdir()) == [torrent]
+    assert "the name '../x' is saved as '..x'" in done.stderr
+    assert sorted(tmp_path.rglob("*")) == [torrent, tmp_path / "in"]
 
 
 def test_who_waits_says_for_what(shared: Path, tmp_path: Path) -> None:

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.protocols.bittorrent import File, Metainfo
+from p2pkit.protocols.bittorrent.pieces import describe_bytes
 from p2pkit.services.torrents import (
     FileStore,
     describe_path,
+    files_in,
     open_store,
     settle,
     verified,
@@ -109,3 +112,31 @@ def test_names_that_are_no_text_are_shared_under_others(tmp_path: Path) -> None:
     assert Metainfo.read(metainfo.torrent()) == metainfo
     with store:
         assert store.read(0, 9) == b"hello"
+
+
+@pytest.mark.parametrize("version", ["v1", "v2", "hybrid"])
+def test_links_and_executable_bits_arrive(
+    shared: Path, tmp_path: Path, version: Any
+) -> None:
+    (shared / "a").chmod(0o755)
+    (shared / "week 1" / "latest").symlink_to(shared / "z")
+    (shared / "out").symlink_to(tmp_path)
+    made, source = describe_path(shared, quiet, version)
+    metainfo = Metainfo.read(made.torrent())
+
+    with source, open_store(metainfo, tmp_path) as store:
+        store.write(0, source.read(0, metainfo.length))
+        root = settle(metainfo, store)
+
+    assert (root / "week 1" / "latest").readlink() == Path("../z")
+    assert [(root / x).stat().st_mode & 0o100 for x in "az"] == [0o100, 0]
+    assert files_in(shared)[1] == [shared / "out"]
+
+
+def test_the_longest_name_has_room_for_the_suffix(tmp_path: Path) -> None:
+    metainfo = describe_bytes("x" * 255, b"hello")
+
+    with open_store(metainfo, tmp_path) as store:
+        store.write(0, b"hello")
+
+        assert settle(metainfo, store).read_bytes() == b"hello"

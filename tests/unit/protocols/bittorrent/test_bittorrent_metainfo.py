@@ -66,8 +66,12 @@ def test_magnet_links_are_read_in_both_notations() -> None:
 )
 def test_no_name_leads_out_of_the_folder(name: bytes) -> None:
     for said in (info(name=name), files([b"a", name]), files([name, b"a"])):
-        with pytest.raises(LocalProtocolError, match="is no name for a file"):
-            Metainfo.of(said)
+        metainfo = Metainfo.of(said)
+
+        for part in (metainfo.name, *metainfo.files[0].path):
+            assert part not in ("", ".", "..")
+            assert not {"/", "\\", "\0"} & set(part)
+        assert "is saved as" in metainfo.notes[0]
 
 
 @pytest.mark.parametrize(
@@ -86,19 +90,19 @@ def test_no_name_leads_out_of_the_folder(name: bytes) -> None:
         (info(meta_version=3), "of version 3, and 1 and 2 are known"),
         (tree(20_000, {b"a": FILE}), "no power of two"),
         (tree(1 << 13, {b"a": FILE}), "have 8192 bytes each"),
-        (tree(1 << 14, {b"..": FILE}), "'..' is no name"),
-        (tree(1 << 14, FILE), "would be at 'no path'"),
+        (tree(1 << 14, FILE), "file tree is malformed"),
         (tree(1 << 14, {b"a": {**FILE, b"b": FILE}}), "'a' is no file"),
         (tree(1 << 14, {b"a": {b"": {b"length": 5}}}), "'a' has no hash"),
-        (tree(1 << 14, {b"a": 5}), "one of its folders is none"),
+        (tree(1 << 14, {b"a": 5}), "file tree is malformed"),
         (tree(1 << 14, {b"a": {}}), "has no content"),
-        (files([b"a"], [b"a"]), "two of its files would be at 'a'"),
-        (files([b"a"], [b"a", b"b"]), "two of its files would be at 'a/b'"),
-        (files([b"a", b"b"], [b"a"]), "two of its files would be at 'a'"),
-        (files([]), "two of its files would be at 'no path'"),
+        (files([]), "a path has 0 parts"),
+        (files([b"a"] * 6000), "a path has 6,000 parts"),
+        (b"d1:x" + b"le" * 6_000_000, "more than 5,000,000 values"),
+        (b"d1:x" + b"l" * 100_000, "no bencoded dictionary"),
         (info(length=None, files=[0] * 100_001), "lists 100,001 files"),
         (bytes(40_000_000), "has 40,000,000 bytes"),
     ],
+    ids=lambda value: value if isinstance(value, str) else "",
 )
 def test_what_makes_no_sense_is_one_sentence(said: bytes, why: str) -> None:
     with pytest.raises(LocalProtocolError, match=why) as caught:
@@ -130,3 +134,63 @@ def test_all_trackers_of_a_torrent_are_known_and_each_once() -> None:
 
     assert metainfo.trackers == ("http://a", "http://b", "udp://c")
     assert Magnet.read(metainfo.magnet()).trackers == metainfo.trackers
+
+
+def test_a_sloppy_torrent_keeps_the_hash_of_its_original_bytes() -> None:
+    unsorted = b"d4:name1:d6:lengthi05e12:piece lengthi134217728e6:pieces20:%se"
+    unsorted %= bytes(20)
+
+    metainfo = Metainfo.read(b"d4:info" + unsorted + b"8:announce8:http://ae\r\n")
+
+    assert (metainfo.infohash, metainfo.length) == (sha1(unsorted).digest(), 5)
+    assert Metainfo.read(metainfo.torrent()) == metainfo
+
+
+def test_names_that_clash_or_are_too_long_are_changed() -> None:
+    long = "\u8b1b".encode() * 100 + b".mkv"
+    paths = [b"a.txt"], [b"a.txt"], [b"a.txt", b"x"], [b"a.txt", b"y"], [long]
+
+    found = [one.path for one in Metainfo.of(files(*paths)).files]
+
+    assert found[:4] == [("a.txt",), ("a.1.txt",), ("a.2.txt", "x"), ("a.2.txt", "y")]
+    assert found[4] == ("\u8b1b" * 78 + ".mkv",)
+
+
+def test_attributes_and_utf8_paths_are_read() -> None:
+    def link(name: bytes, *target: bytes) -> Any:
+        return {b"attr": b"l", b"path": [b"d", name], b"symlink path": list(target)}
+
+    run = {b"attr": b"x", b"length": 5, b"path": [b"\xe9"], b"path.utf-8": [b"run"]}
+    links = [link(b"in", b"run"), link(b"up", b"..", b"run")]
+    links += [link(b"out", b"..", b"..", b"x"), link(b"abs", b"/etc")]
+    padding = {b"attr": b"p", b"length": 1}
+
+    metainfo = Metainfo.of(info(length=None, files=[run, *links, padding]))
+
+    assert metainfo.files == (
+        File(("run",), 5, is_executable=True),
+        File(("d", "in"), 0, link=("run",)),
+        File(("d", "up"), 0, link=("run",)),
+        File((".pad", "1"), 1, is_padding=True),
+    )
+    assert len(metainfo.notes) == 2
+
+
+def test_a_v2_folder_with_one_file_keeps_the_name_of_that_file() -> None:
+    assert Metainfo.of(tree(1 << 14, {b"only": FILE})).files[0].path == ("only",)
+    assert Metainfo.of(tree(1 << 14, {b"x": FILE})).files[0].path == ()
+
+
+@pytest.mark.parametrize(
+    "link",
+    [
+        "magnet:?xt=urn:btih:aaaqeayeaudaocajbifqydiob4ibceqt&tr=udp://a:1",
+        " MAGNET:?XT=URN:BTIH:HASH&tr.1=udp%3A%2F%2Fa%3A1\n",
+        "magnet:?xt.1=urn:ed2k:00&xt.2=urn:btih:HASH&dn=#1 hit&tr=udp://a:1",
+        "magnet:?xt=urn%3Abtih%3AHASH&amp;x.pe=peer.invalid:5&amp;tr=udp://a:1",
+    ],
+)
+def test_spellings_of_magnet_links(link: str) -> None:
+    found = Magnet.read(link.replace("HASH", bytes(range(20)).hex()))
+
+    assert (found.infohash, found.trackers) == (bytes(range(20)), ("udp://a:1",))

@@ -17,7 +17,7 @@ from p2pkit.protocols.bittorrent.tracker import (
     Ask,
     HttpFraming,
     Tracking,
-    read_answer,
+    read_reply,
 )
 from tests.one_swarm_peer import Streams
 
@@ -74,7 +74,7 @@ def test_peers_have_addresses_of_both_kinds(compact: int) -> None:
 
     answer = ask(ctx, node, "127.0.0.3", compact=compact)
 
-    peers, interval_s = read_answer(bencode(answer))
+    peers, interval_s = read_reply(bencode(answer))[:2]
     assert (sorted(peers), interval_s) == ([("127.0.0.2", 6881), ("::1", 6881)], 60.0)
 
 
@@ -83,9 +83,10 @@ def test_peers_in_dictionaries_are_read_and_nonsense_among_them_is_not() -> None
     odd = [{b"ip": b"a.example"}, {b"ip": 7}, {b"port": 0}, {b"port": b"x"}]
     peers = [7, {}, *(fit | one for one in odd), fit]
 
-    assert read_answer(bencode({b"peers": peers})) == ([("127.0.0.2", 6881)], 0.0)
-    with pytest.raises(RemoteProtocolError, match="names no peers"):
-        read_answer(bencode({b"failure reason": b"no"}))
+    assert read_reply(bencode({b"peers": peers})).peers == [("127.0.0.2", 6881)]
+    assert read_reply(bencode({b"failure reason": b"no"})).failure == "no"
+    with pytest.raises(RemoteProtocolError):
+        read_reply(b"<html>")
 
 
 def test_who_asks_no_more_is_taken_off_the_list() -> None:

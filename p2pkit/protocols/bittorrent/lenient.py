@@ -1,0 +1,66 @@
+"""Lenient bencoding: what other clients write, though BEP 3 forbids it.
+
+Real torrents and tracker replies have unsorted or repeated keys, leading zeros and
+trailing bytes. Such a value cannot be encoded again to the same bytes, so whatever is
+hashed must be cut from the original; `spans` says where.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from p2pkit.core import RemoteProtocolError
+from p2pkit.core.libraries import bdecode
+
+MAX_DEPTH = 200
+INTEGER, LENGTH = re.compile(rb"i(-?\d{1,20})e"), re.compile(rb"(\d{1,10}):")
+
+
+def decode(data: bytes) -> Any:
+    """Return the first value in `data`; of repeated keys the first counts.
+
+    Examples
+    --------
+    >>> decode(b"d1:bi07e1:a0:e and a newline")
+    {b'b': 7, b'a': b''}
+    """
+    try:
+        return bdecode(data)  # the usual case, and a hundred times as fast
+    except RemoteProtocolError:
+        return value_at(data, len(data) - len(data.lstrip()))[0]
+
+
+def spans(data: bytes) -> dict[bytes, bytes]:
+    """Return the original bytes of each value in a dictionary."""
+    found: dict[bytes, bytes] = {}
+    at = data.index(b"d") + 1
+    while data[at : at + 1] != b"e":
+        key, start = value_at(data, at)
+        _, at = value_at(data, start)
+        found.setdefault(key, data[start:at])
+    return found
+
+
+def value_at(data: bytes, at: int, depth: int = 0) -> tuple[Any, int]:
+    """Return the value that begins at an offset, and the offset after it."""
+    kind = data[at : at + 1]
+    if kind in (b"l", b"d") and depth < MAX_DEPTH:
+        items, at = [], at + 1
+        while data[at : at + 1] != b"e":
+            item, at = value_at(data, at, depth + 1)
+            items.append(item)
+        if kind == b"l":
+            return items, at + 1
+        if len(items) % 2 == 0 and all(type(key) is bytes for key in items[::2]):
+            found: dict[bytes, Any] = {}
+            for key, value in zip(items[::2], items[1::2], strict=True):
+                found.setdefault(key, value)
+            return found, at + 1
+    elif number := INTEGER.match(data, at):
+        return int(number[1]), number.end()
+    elif (length := LENGTH.match(data, at)) and (
+        end := length.end() + int(length[1])
+    ) <= len(data):
+        return data[length.end() : end], end
+    raise RemoteProtocolError("not bencoded")

@@ -1,0 +1,117 @@
+"""A small HTTP client for trackers and web seeds; it stays on loopback unless told."""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import os
+import re
+from typing import NamedTuple
+from urllib.parse import quote, urljoin, urlsplit
+
+from p2pkit.core import Address, P2PError, TransportError, format_address
+from p2pkit.net.node import NetNode
+
+TIMEOUT_S, MAX_HEAD_BYTES, MAX_REDIRECTS = 15.0, 1 << 20, 5
+
+FAILURES = (P2PError, OSError, EOFError)
+"""What a request may raise; a timeout is an `OSError`."""
+
+
+class Unusable(TransportError):
+    """A server refuses, or may not be asked: trying again will not help soon."""
+
+
+class Reply(NamedTuple):
+    """The status and head of a reply, and the stream that its body comes on."""
+
+    status: int
+    head: str
+    reader: asyncio.StreamReader
+    writer: asyncio.StreamWriter
+
+    def header(self, name: str) -> str:
+        """Return the value of a header; empty if there is none."""
+        found = re.search(rf"(?im)^{name}: *([^\r\n]*)", self.head)
+        return found[1].strip() if found else ""
+
+    def require_ok(self) -> None:
+        """Raise unless the status is one of success."""
+        if not 200 <= self.status < 300:
+            is_lasting = 400 <= self.status < 500 and self.status not in (408, 429)
+            reason = "HTTP " + self.head.partition("\r\n")[0].partition(" ")[2][:60]
+            raise (Unusable if is_lasting else TransportError)(reason)
+
+
+async def get(url: str, node: NetNode, headers: str = "") -> Reply:
+    """Send a GET request from a node's address, and follow redirects."""
+    for _ in range(MAX_REDIRECTS):
+        scheme, place, path = parts(
+            url, ("http", "https"), outside=node.network.outside
+        )
+        # On loopback a tracker lists a peer at the address that its request is from.
+        is_same = (":" in place[0]) == (":" in node.me.address[0])
+        reader, writer = await asyncio.open_connection(
+            *place, ssl=scheme == "https" or None, limit=MAX_HEAD_BYTES,
+            local_addr=(node.me.address[0], 0) if is_same else None,
+        )  # fmt: skip
+        try:
+            headers_ = (
+                f"Host: {format_address(place)}\r\nUser-Agent: p2pkit\r\n{headers}"
+            )
+            writer.write(f"GET {path} HTTP/1.0\r\n{headers_}\r\n".encode())
+            head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1")
+            reply = Reply(int(head.split(None, 2)[1]), head, reader, writer)
+        except (ValueError, IndexError, EOFError, asyncio.LimitOverrunError) as error:
+            writer.close()
+            reason = "the reply is not HTTP"
+            raise TransportError(reason) from error
+        except BaseException:
+            writer.close()
+            raise
+        if not (300 <= reply.status < 400 and reply.header("location")):
+            return reply
+        writer.close()
+        url = urljoin(url, reply.header("location"))
+    reason = f"more than {MAX_REDIRECTS} redirects"
+    raise Unusable(reason)
+
+
+def parts(
+    url: str, schemes: tuple[str, ...], *, outside: bool
+) -> tuple[str, Address, str]:
+    """Return the scheme, address and target of a URL; `Unusable` if it is not asked."""
+    try:
+        split = urlsplit(url)
+        host, port = (split.hostname or "").encode("idna").decode(), split.port
+    except ValueError:  # a bad port, name or IPv6 address
+        split, host, port = urlsplit(""), "", None
+    host = "127.0.0.1" if host == "localhost" else host
+    if split.scheme not in schemes or not host:
+        reason = f"not a valid {' or '.join(schemes)} URL"
+        raise Unusable(reason)
+    if not (outside or is_loopback(host)):
+        reason = f"{host} is outside this machine; pass --allow-outside to contact it"
+        raise Unusable(reason)
+    target = (split.path or "/") + (f"?{split.query}" if split.query else "")
+    port = port or (443 if split.scheme == "https" else 80)
+    return split.scheme, (host, port), quote(target, safe="/%:@!$&'()*+,;=~?")
+
+
+def is_loopback(host: str) -> bool:
+    """Return whether a host is a numeric address of the loopback interface."""
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return False
+
+
+def cause(error: BaseException) -> str:
+    """Return why a request failed, in a few words."""
+    if isinstance(error, TimeoutError):
+        return f"no reply in {TIMEOUT_S:g} s"
+    if isinstance(error, EOFError):
+        return "the reply ends too early"
+    if isinstance(error, ConnectionError) and error.errno:
+        return os.strerror(error.errno).lower()
+    return str(error) or type(error).__name__

@@ -1,0 +1,58 @@
+"""What other clients do and the BEPs allow, shown to one node."""
+
+from p2pkit.core.libraries import bencode
+from p2pkit.protocols import BitTorrent
+from p2pkit.protocols.bittorrent import File, MemoryStore
+from p2pkit.protocols.bittorrent import messages as m
+from p2pkit.protocols.bittorrent.metainfo import aligned
+from p2pkit.protocols.bittorrent.pieces import Content, describe_store
+from tests.one_swarm_peer import META, OTHER, Streams, greet, seeder
+
+
+def test_a_seeder_calls_a_peer_that_it_is_told_of_once():
+    ctx, node = seeder()
+    leecher = ("127.0.0.3", 7)
+
+    node.meet([leecher])
+    node.on_closed(leecher)
+    node._on_round()
+
+    assert ctx.dialed == [leecher]
+
+
+def test_a_canceled_request_is_rejected():
+    ctx, node = seeder()
+    node.receive(OTHER, m.Interested())
+
+    node.receive(OTHER, m.Request(1, 0, 16_384))
+    node.receive(OTHER, m.Cancel(1, 0, 16_384))
+
+    assert ctx.take(m.RejectRequest)[1] == m.RejectRequest(1, 0, 16_384)
+
+
+def test_a_later_extension_handshake_changes_only_what_it_names():
+    ctx = Streams()
+    node = BitTorrent(ctx)
+    node.learn(META.link())
+    greet(ctx, node)
+
+    def handshake(**numbers):
+        said = {b"m": {name.encode(): one for name, one in numbers.items()}}
+        node.receive(OTHER, m.Extended(0, bencode(said | {b"metadata_size": 99})))
+        return node.peers[OTHER].numbers, len(node.metadata.teachers)
+
+    handshake(ut_metadata=3, ut_pex=4)
+
+    assert handshake(ut_pex=0) == ({"ut_metadata": 3}, 1)
+    assert handshake(ut_metadata=0) == ({}, 0)
+
+
+def test_v2_blocks_are_filled_with_zeros_after_a_file_and_left_counts_files():
+    files = list(aligned([File(("a",), 20_000), File(("b",), 7)], 1 << 14))
+    store = MemoryStore(b"a" * 20_000 + b"?" * 12_768 + b"b" * 7)
+    metainfo = describe_store("x", 1 << 14, files, store.read, "v2")
+    content = Content(metainfo, store, pieces=0b010)
+
+    assert content.read(m.Request(1, 0, 16_384)) == b"a" * 3_616 + bytes(12_768)
+    assert content.read(m.Request(1, 1, 16_384)) == b""
+    assert content.missing_bytes == 16_384 + 7

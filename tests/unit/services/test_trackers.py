@@ -1,0 +1,37 @@
+"""When a peer announces again, and which trackers it may not ask."""
+
+import asyncio
+
+import pytest
+
+from p2pkit.net import Network
+from p2pkit.protocols import BitTorrent
+from p2pkit.protocols.bittorrent import Magnet
+from p2pkit.services.trackers import AGAIN_S, Announcer
+from p2pkit.services.web_client import Unusable, parts
+
+
+@pytest.mark.parametrize(
+    ("body", "wait_s"),
+    [(b"d8:intervali900ee", AGAIN_S), (b"d8:intervali900e12:min intervali300ee", 300)],
+)
+def test_a_peer_without_peers_asks_again_as_soon_as_it_may(body, wait_s):
+    async def answer(reader, writer):
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(b"HTTP/1.0 200 OK\r\n\r\n" + body)
+        writer.close()
+
+    async def announce():
+        server = await asyncio.start_server(answer, "127.0.0.1", 0)
+        async with server, Network(seed=7) as network:
+            node = network.add("n00", BitTorrent, ("127.0.0.1", 0))
+            node.protocol.learn(Magnet(bytes(20)))
+            url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/"
+            return await Announcer(url, node, print)._announce("started")
+
+    assert asyncio.run(announce()) == wait_s
+
+
+def test_a_url_beyond_loopback_names_the_option():
+    with pytest.raises(Unusable, match="pass --allow-outside"):
+        parts("http://tracker.invalid/announce", ("http",), outside=False)
