@@ -154,6 +154,7 @@ def _line(unit: Unit) -> dict[str, Any]:
 def _shown(data: bytes) -> Any:
     """Return a value as plain JSON has it; if it cannot, the text that was sent."""
     try:
-        return json.loads(json.dumps(values.loads(data), default=lambda x: x.tolist()))
+        text = json.dumps(values.loads(data), default=lambda x: x.tolist())
+        return json.loads(text, parse_constant=str)  # JSON has no Infinity or NaN
     except (AttributeError, TypeError, ValueError, RecursionError):
         return data.decode(errors="replace")

@@ -6,9 +6,11 @@ import asyncio
 import inspect
 import ipaddress
 import json
+import math
 import re
 import secrets
 import signal
+import socket
 import types
 import typing
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
@@ -287,8 +289,10 @@ def run_call(
     for address in addresses:
         if not plan.outside:
             require_loopback(address)
-    if plan.listen == ANY_PORT and not plan.bootstrap:
-        plan = replace(plan, listen=near(addresses))
+    if addresses and plan.listen[0] in ("0.0.0.0", "::"):
+        plan = replace(plan, listen=(_source_for(addresses[0]), plan.listen[1]))
+    elif addresses and plan.listen == ANY_PORT and not plan.bootstrap:
+        plan = replace(plan, listen=(_source_for(addresses[0]), 0))
     shown = " ".join([verb, *texts])
     try:
         result = run_loop(lambda: _call(plan, verb, args, timeout_s, stay_s))
@@ -301,6 +305,21 @@ def run_call(
         reason = f"{shown}: nothing was found; {_remedy(plan)}"
         raise P2PError(reason)
     say(json.dumps(to_json(result)))
+
+
+def _source_for(address: Address) -> str:
+    """Return our own address on the route to another; no packet is sent.
+
+    A node must know it to compare it with what a STUN server reports.
+    """
+    family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
+    with socket.socket(family, socket.SOCK_DGRAM) as probe:
+        try:
+            probe.connect(address)
+        except OSError as error:
+            reason = f"cannot reach {format_address(address)}: {error.strerror}"
+            raise PeerUnreachable(reason) from error
+        return str(probe.getsockname()[0])
 
 
 def verb_named(protocol: str, kind: type[Any], verb: str) -> Callable[..., Any]:
@@ -409,6 +428,8 @@ def to_json(value: Any) -> Any:
     """
     if isinstance(value, Id) or (type(value) is int and abs(value) >= JSON_SAFE):
         return Id(value).hex()
+    if isinstance(value, float) and not math.isfinite(value):
+        return json.dumps(value)  # as a string: JSON has no Infinity or NaN
     if isinstance(value, bytes):
         return _text(value)
     if isinstance(value, Contact):

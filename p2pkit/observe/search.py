@@ -7,13 +7,11 @@ trace; messages are counted by class, and what was sent before is taken off.
 
 from __future__ import annotations
 
-import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from math import inf
 from statistics import fmean
 from typing import TYPE_CHECKING, Any, NamedTuple
-from unicodedata import normalize
 
 import networkx as nx
 
@@ -22,6 +20,7 @@ from p2pkit.observe.epidemic import heard_in, hearings
 from p2pkit.observe.snapshot import Snapshot
 from p2pkit.observe.verdict import Verdict
 from p2pkit.observe.views import linked
+from p2pkit.protocols.keywords import words
 
 if TYPE_CHECKING:
     Linked = nx.Graph[Any]
@@ -307,17 +306,11 @@ def _first_hit_s(records: Iterable[Record], node: str, began_s: float) -> float 
 
 # What a search finds: the truth is in the libraries of all nodes.
 
-_WORD = re.compile(r"[^\W_]+")
-
 
 def matches(name: str, text: str) -> bool:
     """Return whether a file's name has every word of a question, in any case."""
-    wanted = _words(text)
-    return bool(wanted) and wanted <= _words(name)
-
-
-def _words(text: str) -> set[str]:
-    return set(_WORD.findall(normalize("NFC", text.lower())))
+    wanted = words(text)
+    return bool(wanted) and wanted <= words(name)
 
 
 def truth(snapshot: Snapshot, text: str, asker: str = "") -> set[tuple[str, str]]:

@@ -120,10 +120,19 @@ class Reply:
         headers = self._headers(None if packed else kind, str(cid))
         return Streamed(body, self._open(cid).size, headers)
 
-    async def _folder(self, cid: Cid) -> Response:
+    async def _folder(self, cid: Cid) -> Response | Streamed:
+        """Return the folder's ``index.html``, or else a listing."""
         steps = self._fetching(scan(self.blocks, cid))
         names = sorted([one.name async for one in steps if isinstance(one, Link)])
         here = quote(self.request.path.rstrip("/"))
+        if b"index.html" in names:
+            steps_to = self._fetching(resolve(self.blocks, cid, ["index.html"]))
+            index = [one async for one in steps_to][-1]
+            if not self.request.path.endswith("/"):  # relative links need the slash
+                query = "".join(self.request.target.partition("?")[1:])
+                return Response(301, headers=(("Location", f"{here}/{query}"),))
+            if not self._open(index).is_folder:
+                return self._file(index, "index.html")
         rows = (
             f'<li><a href="{here}/{quote(name, safe="")}">'
             f"{html.escape(name.decode(errors='replace'))}</a>\n"

@@ -72,6 +72,7 @@ class Camera:
         self._next: int | None = None  # in the camera's numbering
         self._due_s, self._duration_s, self._news_s = -inf, 1.0, self.now()
         self._follows_gap = self._is_on_air = self._went_back = False
+        self._target_s = 0
         self._told_s: dict[str, float] = {}
         self._parsed: dict[Path, tuple[bytes, hls.Playlist]] = {}
 
@@ -135,7 +136,19 @@ class Camera:
             self._follows_gap or item.follows_gap,
             self._duration_s,
         )
-        self.relay.publish(init + data, duration_s, len(init), follows_gap)
+        if not self._is_on_air:  # a wrong target must not hold players back
+            stated_s = playlist.target_s if playlist.target_s > 0 else 0
+            longest_s = max(one.duration_s for one in playlist.items)
+            stated_s = min(MAX_SEGMENT_S, stated_s, 2 * max(duration_s, longest_s))
+            self._target_s = max(1, int(max(stated_s, duration_s) + 0.5))
+        elif int(duration_s + 0.5) > self._target_s:
+            trouble = Trouble(item.media.uri, "is longer than the target duration")
+            self._tell(
+                trouble, "players may stall; make key frames at a fixed interval"
+            )
+        self.relay.publish(
+            init + data, duration_s, len(init), follows_gap, self._target_s
+        )
         self._follows_gap, self._is_on_air = False, True
         self._due_s = max(self._due_s, self.now() - BACKLOG * duration_s) + duration_s
 
@@ -154,26 +167,39 @@ class Camera:
                 self._tell(trouble, "viewers go by the order of segments alone")
 
     def _find(self) -> tuple[Path, hls.Playlist]:
-        """Return the playlist; of a master playlist its first variant."""
+        """Return the playlist; of a master playlist its first variant with video."""
         file = self.path
         if file.is_dir():
             found = sorted(file.glob("*.[mM]3[uU]8"))
             if not found:
                 raise Trouble(file, "has no .m3u8 file")
             if len(found) > 1:
+                found = [one for one in found[:20] if self._is_master(one)] or found
+            if len(found) > 1:
                 trouble = Trouble(file, "has several playlists")
                 self._tell(trouble, f"{found[0].name} is sent unless you name another")
             file = found[0]
         playlist = self._playlist(file)
         if playlist.variants:
-            file = self._inside(file.parent, playlist.variants[0])
+            chosen = playlist.variants[0]
+            others = {kind for uri, kind in playlist.separate.items() if uri != chosen}
+            if others:
+                trouble = Trouble(file, f"has separate {' and '.join(sorted(others))}")
+                self._tell(trouble, f"only {chosen} is sent; mux all tracks into it")
+            file = self._inside(file.parent, chosen)
             playlist = self._playlist(file)
         return file, playlist
+
+    def _is_master(self, file: Path) -> bool:
+        try:
+            return bool(self._playlist(file).variants)
+        except Trouble:  # reported if this file is the one that is chosen
+            return False
 
     def _playlist(self, file: Path) -> hls.Playlist:
         data = _read(file, hls.Part(str(file)), MAX_PLAYLIST_BYTES)
         if file not in self._parsed or self._parsed[file][0] != data:
-            if len(self._parsed) > 2:  # a master and its variant are all that is used
+            if len(self._parsed) > 24:  # a folder's playlists fit
                 self._parsed.clear()
             try:
                 self._parsed[file] = data, hls.parse(decoded(data) or os.fsdecode(data))
@@ -229,7 +255,7 @@ class Screen:
         node.spreading.playback.on_segment = self._on_segment
 
     def _on_segment(self, segment: Segment) -> None:
-        self.reel.add(segment)
+        self.reel.add(segment, segment.header.target_s)
         if len(self.reel.slots) >= (1 if self.reel.has_ended else BACKLOG):
             self._is_ready.set()
         else:

@@ -1,12 +1,14 @@
 """A node's web server, for programs beside it: a player, pip, apt, a browser.
 
 It runs in the node's own event loop, so an answer may call the protocol and wait for
-its operations. h11 does the parsing. Only GET and HEAD are served.
+its operations. h11 does the parsing. Only GET and HEAD are served, and pages from
+other loopback origins may read the responses (CORS).
 """
 
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass
@@ -22,6 +24,8 @@ IDLE_S = 60
 """How long a client may take to send its next request."""
 
 MAX_CLIENTS = 256
+
+LOCAL_ORIGIN = re.compile(r"https?://(localhost|127(\.\d+){3}|\[::1\])(:\d+)?")
 
 
 @dataclass(frozen=True)
@@ -116,6 +120,10 @@ async def _next_request(
 
 
 async def _answer(request: Request, answer: Answer) -> Response | Streamed:
+    if request.method == "OPTIONS" and _cors(request):
+        asked = request.header("access-control-request-headers")
+        allowed = ("Access-Control-Allow-Headers", asked or "Range")
+        return Response(200, headers=(allowed,))
     if request.method not in ("GET", "HEAD"):
         return Response(405, headers=(("Allow", "GET, HEAD"),))
     try:
@@ -124,12 +132,33 @@ async def _answer(request: Request, answer: Answer) -> Response | Streamed:
         return text(504 if isinstance(error, TimeoutError) else 502, str(error))
 
 
+def _cors(request: Request) -> Headers:
+    """Return the headers that let only pages of this machine read a reply."""
+    origin = request.header("origin")
+    if not LOCAL_ORIGIN.fullmatch(origin):
+        return ()
+    return ("Access-Control-Allow-Origin", origin), (
+        "Access-Control-Expose-Headers",
+        "*",
+    )
+
+
+def _is_cached(request: Request, response: Response | Streamed) -> bool:
+    """Return whether If-None-Match names the response's entity tag."""
+    tags = re.findall(r'"[^"]*"|\*', request.header("if-none-match"))
+    own = [value for name, value in response.headers if name.lower() == "etag"]
+    return bool(own) and (own[0] in tags or "*" in tags)
+
+
 async def _events(
     request: Request, response: Response | Streamed
 ) -> AsyncGenerator[h11.Event, None]:
     """Yield the head of an answer, and as much of its body as was asked for."""
     size = len(response.body) if isinstance(response, Response) else response.size
     status, headers, start, end = response.status, [*response.headers], 0, size or 0
+    headers += [*_cors(request), ("Vary", "Origin")]
+    if status == HTTPStatus.OK and _is_cached(request, response):
+        status, size, end = HTTPStatus.NOT_MODIFIED, None, 0
     if size is not None and status == HTTPStatus.OK:
         headers.append(("Accept-Ranges", "bytes"))
         # A range on a condition may be of another version: the whole is always right.
@@ -141,7 +170,8 @@ async def _events(
         headers.append(("Content-Length", str(end - start)))
     phrase = HTTPStatus(status).phrase
     yield h11.Response(status_code=status, headers=headers, reason=phrase)
-    if request.method != "HEAD" and (end or size is None):
+    has_body = request.method != "HEAD" and status != HTTPStatus.NOT_MODIFIED
+    if has_body and (end or size is None):
         if isinstance(response, Response):
             yield h11.Data(response.body[start:end])
         else:

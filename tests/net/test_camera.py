@@ -7,6 +7,7 @@ import pytest
 
 from p2pkit.net.node import address_of, stream_socket
 from p2pkit.protocols import Stream
+from p2pkit.protocols.streaming import hls
 from p2pkit.services.stream import Camera, Screen
 from p2pkit.sim import Simulation
 from tests.delivering import camera, fleet_of, in_loop, needs, ran
@@ -118,3 +119,33 @@ def test_a_camera_that_starts_anew_is_followed(studio):
 
 def test_a_recording_is_sent_from_its_start_at_the_pace_of_a_player(studio):
     assert studio.send(*"abc" * 100, head="#EXT-X-ENDLIST") == "abcabc"
+
+
+def test_of_a_master_the_video_is_sent_and_separate_audio_is_named(studio):
+    (studio.folder / "z.m3u8").write_text(
+        '#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID="x",URI="sound.m3u8"\n'
+        '#EXT-X-STREAM-INF:CODECS="mp4a.40.2",AUDIO="x"\nsound.m3u8\n'
+        '#EXT-X-STREAM-INF:CODECS="avc1.42c00b,mp4a.40.2",AUDIO="x"\nx.m3u8\n'
+    )
+    (studio.folder / "sound.m3u8").write_text("#EXTM3U\n#EXTINF:1,\nc")
+
+    assert studio.send("a", "b") == "ab"
+    assert len(studio.said) == 1
+    assert "has separate audio: only x.m3u8 is sent" in studio.said[0]
+
+
+def test_the_target_duration_stays_and_a_playlist_lasts_three_times_as_long(studio):
+    playlists = []
+    for seconds in [1] * 20 + [6] + [1] * 30:
+        studio.camera.relay.publish(b"x", seconds, target_s=6)
+        playlists.append(hls.parse(studio.reel.playlist()))
+
+    assert {one.target_s for one in playlists} == {6}
+    assert playlists[-1].first > 0
+    for one in playlists:
+        assert not one.first or sum(item.duration_s for item in one.items) >= 18
+
+
+def test_a_segment_longer_than_the_target_is_named(studio):
+    assert studio.send("a", "#EXTINF:2,\nb") == "ab"
+    assert "is longer than the target duration" in studio.said[0]

@@ -161,3 +161,27 @@ def test_a_gateway_fetches_from_its_neighbor_and_keeps_its_state(node, tmp_path)
 
     with running("--state", tmp_path) as alone:
         assert ask(alone, f"{ROOT}/film.mp4") == (200, FILM)
+
+
+def test_a_web_site_is_served_cached_and_open_to_local_pages_only(tmp_path):
+    (tmp_path / "index.html").write_text("<h1>hi</h1>")
+    with (
+        running("--share", tmp_path) as said,
+        closing(HTTPConnection(said["gateway"].removeprefix("http://"))) as http,
+    ):
+
+        def request(path, method="GET", **headers):
+            http.request(method, f"/ipfs/{said['cid']}{path}", headers=headers)
+            response = http.getresponse()
+            return response.status, response.read(), response.headers
+
+        assert request("")[2]["Location"] == f"/ipfs/{said['cid']}/"
+        status, body, headers = request("/")
+        assert (status, body) == (200, b"<h1>hi</h1>")
+        assert request("/", **{"If-None-Match": headers["Etag"]})[:2] == (304, b"")
+        for method in ("GET", "OPTIONS"):
+            allowed = [
+                request("/", method, Origin=one)[2]["Access-Control-Allow-Origin"]
+                for one in ("http://localhost:8888", "http://127.0.0.1.invalid")
+            ]
+            assert allowed == ["http://localhost:8888", None]

@@ -198,3 +198,14 @@ def test_signed_nonsense_never_crashes_it():
 def test_settings_that_cannot_work_are_refused(settings):
     with pytest.raises(LocalProtocolError):
         TurnConfig.of(**settings)
+
+
+def test_a_server_with_two_addresses_has_the_attributes_of_rfc_5780():
+    desk = Desk(other="192.0.2.9:3479")
+
+    def bind(values):
+        return desk.send(stun.Binding.of(stun.REQUEST, desk.tid(), values))
+
+    assert bind({}).address(A.MAPPED_ADDRESS) == ("192.0.2.2", 9)
+    assert bind({A.PADDING: b"x" * 64}).get(A.PADDING) == bytes(64)
+    assert bind({A.PADDING: b"x" * 64, A.RESPONSE_PORT: 9 << 16}).error == 400

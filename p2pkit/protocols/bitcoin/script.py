@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from p2pkit.core.libraries import ecdsa_verify
 from p2pkit.protocols.bitcoin.encoding import NO_HASH, sha256d, sized, uint
+from p2pkit.protocols.bitcoin.ripemd import ripemd160
 from p2pkit.protocols.bitcoin.transaction import Output, Transaction
 
 ANYONE = b"\x51"  # OP_TRUE
@@ -31,7 +32,7 @@ ALL, NONE, SINGLE, FORK_ID, ANYONE_CAN_PAY = 1, 2, 3, 0x40, 0x80
 
 
 def key_hash(key: bytes) -> bytes:
-    return hashlib.new("ripemd160", hashlib.sha256(key).digest()).digest()
+    return ripemd160(hashlib.sha256(key).digest())
 
 
 def lock_to(hashed: bytes) -> bytes:

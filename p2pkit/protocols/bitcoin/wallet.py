@@ -46,6 +46,13 @@ class Wallet:
                 f"are whole satoshis, from {DUST} and from 0; a bitcoin has {COIN:,}"
             )
             raise LocalProtocolError(reason)
+        if not script.is_known(to.lock):
+            reason = (
+                f"cannot pay to the script {to.lock.hex()[:80]}: this node does not "
+                "verify P2SH, P2WSH or Taproot, so any miner could take the coins; ask "
+                "for a P2PKH (m..., n...) or P2WPKH (bcrt1q..., 44 letters) address"
+            )
+            raise LocalProtocolError(reason)
         chosen, change = {}, -to.value - rate * BASE_BYTES
         for outpoint, value in own.items():
             chosen[outpoint] = value

@@ -30,7 +30,7 @@ FAR_FUTURE_S = 2e9
 def schedule(project: Project, xml: str, url: str) -> str:
     """Answer a scheduler request."""
     try:
-        parts = list(_serve(project, _host(project, xml), xml, url))
+        parts = list(_serve(project, *_hosts(project, xml), xml, url))
     except Refusal as refusal:
         project.refusals.append(refusal)
         parts = []
@@ -42,7 +42,12 @@ def schedule(project: Project, xml: str, url: str) -> str:
     )  # fmt: skip
 
 
-def _host(project: Project, xml: str) -> Host:
+def _hosts(project: Project, xml: str) -> tuple[Host, Host]:
+    """Return the host that gets work, and the one whose results are reported.
+
+    They differ if the sequence number went back: the client's data folder was restored
+    or copied, and like BOINC's own scheduler we enroll it as a new host.
+    """
     if "</scheduler_request>" not in xml:
         raise Refusal("malformed request", "that is no whole scheduler request")
     account = project.accounts.by_key.get(text(xml, "authenticator"))
@@ -51,15 +56,25 @@ def _host(project: Project, xml: str) -> Host:
     if "windows" in text(xml, "platform_name"):
         raise Refusal("unknown platform", "these programs need a POSIX shell")
     host = project.db.hosts.get(int(number(xml, "hostid")))
-    if host is not None and host.account == account:
-        return host
+    if host is not None and host.account != account:
+        host = None
+    if host is not None and int(number(xml, "rpc_seqno")) >= host.seqno:
+        return host, host
     if len(project.db.hosts) >= project.config.max_hosts:
         raise Refusal("too many hosts", "this project takes no more hosts")
     platform = f"{text(xml, 'platform_name')} {text(xml, 'p_vendor')}"
-    return project.scheduler.enroll(account, platform[:MAX_TEXT])
+    new = project.scheduler.enroll(account, platform[:MAX_TEXT])
+    if host is not None:
+        why = (
+            f"host {host.name} was restored or copied, and continues as host {new.name}"
+        )
+        project.refusals.append(Refusal("request out of order", why))
+    return new, host or new
 
 
-def _serve(project: Project, host: Host, xml: str, url: str) -> Iterator[str]:
+def _serve(
+    project: Project, host: Host, former: Host, xml: str, url: str
+) -> Iterator[str]:
     is_new = host.name != number(xml, "hostid")
     if is_new:
         yield f"<hostid>{host.name}</hostid>\n"  # the client then counts from 0
@@ -68,19 +83,14 @@ def _serve(project: Project, host: Host, xml: str, url: str) -> Iterator[str]:
     host.gflops = max(number(xml, "p_fpops") or 1e9, 1.0) / 1e9
     for report in list(every(xml, "result"))[:MAX_REPORTS]:
         try:
-            _take(project, host, report)
+            _take(project, former, report)
         except Refusal as refusal:
             project.refusals.append(refusal)
             if refusal.reason == "report before upload":
                 continue  # unacknowledged, it will be reported again
         yield element("result_ack", name=text(report, "name")[:MAX_TEXT])
     yield f"<host_total_credit>{host.credit}</host_total_credit>\n"
-    seqno = 0 if is_new else int(number(xml, "rpc_seqno"))
-    if seqno < host.seqno:  # its results are good, its list of tasks is stale
-        why = f"request {seqno} of host {host.name} came after {host.seqno}: no work"
-        project.refusals.append(Refusal("request out of order", why))
-        return
-    host.seqno = seqno  # not worth a write of its own
+    host.seqno = 0 if is_new else int(number(xml, "rpc_seqno"))  # not worth a write
     tasks = [*_missing(project, host, xml), *_new(project, host, xml)]
     db, platform = project.db, text(xml, "platform_name")[:MAX_TEXT]
     for batch in dict.fromkeys(db.units[task.unit].batch for task in tasks):

@@ -8,10 +8,8 @@ holds: an index keeps nothing that nobody stands for. Read next: ``peer.py``.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from typing import Any
-from unicodedata import normalize
 
 from p2pkit.core import Address, RemoteProtocolError, StreamContext, Timer
 from p2pkit.protocols.central_index import messages as m
@@ -20,6 +18,7 @@ from p2pkit.protocols.central_index.messages import (
     Expired,
     Registered,
 )
+from p2pkit.protocols.keywords import words as words
 
 SILENT, LEFT = "silent", "left"
 
@@ -220,16 +219,3 @@ class Catalog:
 
 
 MAX_NAME_BYTES = 255
-_WORD = re.compile(r"[^\W_]+")
-
-
-def words(text: str) -> frozenset[str]:
-    """Return the words of a name or a question, in lower case.
-
-    Examples
-    --------
-    >>> sorted(words("Lecture_04: Small-World graphs.pdf"))
-    ['04', 'graphs', 'lecture', 'pdf', 'small', 'world']
-    """
-    # A letter and its accent may come apart, as in names from a Mac.
-    return frozenset(_WORD.findall(normalize("NFC", text.lower())))

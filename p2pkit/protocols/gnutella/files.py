@@ -5,7 +5,7 @@ content, ``GET /uri-res/N2R?urn:sha1:...``; a ``Range`` asks for some of its byt
 is behind a firewall opens links and takes none, so its files cannot be fetched
 directly: a `Push` finds it the way its hit came, and it opens a stream itself, which
 begins with ``GIV``. Of HTTP there is what servents use, no more.
-Source: RFC-Gnutella 0.6, sections 2.2.8 and 3; RFC 2616, sections 10 and 14.35.
+Source: RFC-Gnutella 0.6, sections 2.2.8 and 4; RFC 2616, sections 10 and 14.35.
 """
 
 from __future__ import annotations

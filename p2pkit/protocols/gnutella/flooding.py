@@ -4,7 +4,7 @@ What it shows: the simplest search there is, its exact price, and its horizon. I
 connected overlay of n servents and E links, a question that reaches all of them costs
 2E - n + 1 messages: each servent but the first passes it to all neighbors but one.
 With a coin at every link fewer messages are wasted, and some servents are missed.
-Source: RFC-Gnutella 0.6, section 2.2; C. Lv et al., "Search and Replication in
+Source: RFC-Gnutella 0.6, section 2.2.7.1; C. Lv et al., "Search and Replication in
 Unstructured Peer-to-Peer Networks", ICS 2002, section 4.
 Read first: ``router.py``, ``rules.py``. Read next: ``expanding_ring.py``.
 """

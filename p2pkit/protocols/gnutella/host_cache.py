@@ -4,7 +4,7 @@ Addresses come from ``X-Try`` headers, from Pongs and from whoever links to us. 
 them may be a lie. So the cache is small and forgets the oldest, one host has few places
 in it, what none can be is passed over, and others are only told of servents that have
 been linked to us: a lie spreads one link far.
-Source: RFC-Gnutella 0.6, section 1.3.
+Source: RFC-Gnutella 0.6, section 2.1.
 """
 
 from __future__ import annotations

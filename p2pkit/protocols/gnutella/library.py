@@ -3,18 +3,16 @@
 A file matches if its name has every word of the question, in any order and case. With
 one-hop replication neighbors tell each other what they share; then each answers for the
 others, and a walker need only come near.
-Source: RFC-Gnutella 0.6, section 2.2.3; Y. Chawathe et al., "Making Gnutella-like P2P
+Source: RFC-Gnutella 0.6, section 2.2.7.3; Y. Chawathe et al., "Making Gnutella-like P2P
 Systems Scalable", SIGCOMM 2003, section 3.2.
 """
 
 from __future__ import annotations
 
-import re
 import struct
 from collections.abc import Iterator
 from hashlib import sha1
 from typing import NamedTuple
-from unicodedata import normalize
 
 from p2pkit.core import (
     Address,
@@ -39,11 +37,11 @@ from p2pkit.protocols.gnutella.messages import (
     write_urn,
 )
 from p2pkit.protocols.gnutella.wire import PLAIN, read_results, write_results
+from p2pkit.protocols.keywords import words as words
 
 MAX_FILES = 10_000
 MAX_FILE_BYTES = 1 << 20
 MAX_NAME_BYTES = 255
-_WORD = re.compile(r"[^\W_]+")
 
 
 class SharedFile(NamedTuple):
@@ -53,18 +51,6 @@ class SharedFile(NamedTuple):
     name: str
     data: bytes
     sha1: bytes
-
-
-def words(text: str) -> frozenset[str]:
-    """Return the words of a name or a question.
-
-    Examples
-    --------
-    >>> sorted(words("Lecture_04: Small-World graphs.pdf"))
-    ['04', 'graphs', 'lecture', 'pdf', 'small', 'world']
-    """
-    # A letter and its accent may come apart, as in names from a Mac.
-    return frozenset(_WORD.findall(normalize("NFC", text.lower())))
 
 
 class Library:

@@ -7,7 +7,7 @@ that it is one, is told who our peers are, and goes.
 
 There is one port for everything: a stream of another is a link, a request for a file or
 an offer of one, which its first line tells. Until then it costs little, and may not
-last long. Source: RFC-Gnutella 0.6, section 1. Read next: ``upkeep.py``.
+last long. Source: RFC-Gnutella 0.6, section 2.1. Read next: ``upkeep.py``.
 """
 
 from __future__ import annotations

@@ -24,7 +24,7 @@ def word_slot(word: str, bits: int) -> int:
     Parameters
     ----------
     word : str
-        Any word; lower and upper case are one.
+        A keyword. Servents hash the low byte of each of its UTF-16 code units.
     bits : int
         1 to 32.
 
@@ -34,7 +34,7 @@ def word_slot(word: str, bits: int) -> int:
     (6698, 4953)
     """
     folded = 0
-    for at, byte in enumerate(word.lower().encode()):
+    for at, byte in enumerate(word.lower().encode("utf-16-le")[::2]):
         folded ^= byte << at % 4 * 8
     return (folded * MULTIPLIER & 0xFFFF_FFFF) >> 32 - bits
 

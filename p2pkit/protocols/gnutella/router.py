@@ -3,7 +3,7 @@
 A question is remembered by its id, with the stream it came by: a second time it is no
 news, and its hits go back there. Whom it goes to next is its rule's to say. The memory
 is bounded: a question that was forgotten is news again, and its hits are lost.
-Source: RFC-Gnutella 0.6, section 2.2. Read next: ``rules.py``.
+Source: RFC-Gnutella 0.6, section 2.2.7.1. Read next: ``rules.py``.
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ they know.
 In version 0.4 every Ping was flooded and every servent answered it: half of all
 traffic. Since then a servent answers for others out of its host cache. Pongs that
 nobody asked for are refused, for they are how a cache is filled with lies.
-Source: RFC-Gnutella 0.6, section 2.2.1; C. Rohrs and V. Falco, "Pong caching" (2001).
+Source: RFC-Gnutella 0.6, section 2.2.4; C. Rohrs and V. Falco, "Pong caching" (2001).
 """
 
 from __future__ import annotations

@@ -47,7 +47,7 @@ from p2pkit.protocols.gnutella.messages import (
 # line that begins with a blank goes on with the one before. After a handshake each
 # message has its own length. What comes next is told by what has gone over the stream
 # so far, both ways, so every stream has a framing of its own. Source: RFC-Gnutella 0.6,
-# section 1, which takes its form from HTTP (RFC 2616, section 4.2).
+# section 2.1, which takes its form from HTTP (RFC 2616, section 4.2).
 
 BARE = "GNUTELLA CONNECT/0.4", "GNUTELLA OK", "GIV "
 """Lines that stand alone, and end as on a Unix system."""

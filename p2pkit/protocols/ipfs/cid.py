@@ -47,6 +47,8 @@ HASHES: dict[int, Callable[[bytes], bytes]] = {
 }
 """Only whole digests count: a short one can be forged, even into a cycle."""
 
+OF_EMPTY = {code: function(b"") for code, function in HASHES.items()}
+
 BASES: dict[str, Callable[[str], bytes]] = {
     "b": lambda text: b32decode(text + "=" * (-len(text) % 8), casefold=True),
     "f": bytes.fromhex,
@@ -86,6 +88,11 @@ class Cid(msgspec.Struct, frozen=True, gc=False):
             reason = f"{self} cannot be verified: hash {self.hash:#x} is not supported"
             raise ContentError(reason)
         return HASHES[self.hash]
+
+    @property
+    def is_inline(self) -> bool:
+        """Whether the CID alone gives the block; kubo never sends the empty one."""
+        return self.hash == IDENTITY or self.digest == OF_EMPTY.get(self.hash)
 
     @property
     def multihash(self) -> bytes:

@@ -43,13 +43,15 @@ class Blocks:
         return iter(self._cids.values())
 
     def __contains__(self, cid: Cid) -> bool:
-        return cid.hash == IDENTITY or cid.multihash in self._cids
+        return cid.is_inline or cid.multihash in self._cids
 
     def __getitem__(self, cid: Cid) -> bytes:
         if cid not in self:
             reason = f"block {cid} is missing"
             raise NotFound(reason)
-        return cid.digest if cid.hash == IDENTITY else self._read(cid)
+        if cid.is_inline:
+            return cid.digest if cid.hash == IDENTITY else b""
+        return self._read(cid)
 
     def node(self, cid: Cid) -> DagNode:
         return DagNode.decode(cid, self[cid])

@@ -102,7 +102,8 @@ def _look_up(blocks: Blocks, folder: Cid, name: str) -> Generator[Cid, None, Cid
     for level in count():
         yield cid
         node = blocks.node(cid)
-        links = {link.name: link.cid for link in node.links if node.is_folder}
+        # Of entries with the same name, the first counts.
+        links = {link.name: link.cid for link in node.links[::-1] if node.is_folder}
         label = slot(wanted, level, node.fanout) if node.kind is Kind.SHARD else b""
         if label + wanted in links:
             return links[label + wanted]

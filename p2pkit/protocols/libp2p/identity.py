@@ -8,8 +8,11 @@ Read next: ``multistream.py``.
 from __future__ import annotations
 
 import re
+from base64 import b32decode
+from contextlib import suppress
 from hashlib import sha256
 from ipaddress import ip_address
+from string import ascii_lowercase, digits
 from typing import NamedTuple, Self
 
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -19,10 +22,17 @@ from cryptography.hazmat.primitives.serialization import load_der_public_key
 
 from p2pkit.core import Address, LocalProtocolError, RemoteProtocolError, parse_address
 from p2pkit.core.errors import brief
-from p2pkit.protocols.libp2p.encoding import Fields, prefixed, protobuf, to_base58
+from p2pkit.protocols.libp2p.encoding import (
+    Fields,
+    from_digits,
+    prefixed,
+    protobuf,
+    to_base58,
+)
 
 ED25519, SECP256K1 = 1, 2  # the other two kinds, RSA and ECDSA, come in DER
 MAX_INLINE_BYTES = 42  # a key up to this length is its own id
+KEY_CID = b"\x01\x72"  # version 1, codec libp2p-key
 IP4, IP6, TCP = b"\x04", b"\x29", b"\x06"
 
 _TEXT = re.compile(r"/ip[46]/([^/]+)/tcp/(\d+)(?:/(?:p2p|ipfs)/(\w+))?/?")
@@ -43,6 +53,26 @@ def peer_id(public: bytes) -> str:
     if len(public) <= MAX_INLINE_BYTES:
         return to_base58(b"\x00" + prefixed(public))
     return to_base58(b"\x12" + prefixed(sha256(public).digest()))
+
+
+def read_peer_id(text: str) -> str:
+    """Return a peer id in base 58; it may also be written as a CID of a libp2p key."""
+    if not text or text.startswith(("Qm", "1")):
+        return text
+    base, rest, data = text[0].lower(), text[1:], b""
+    with suppress(ValueError):  # refused below
+        if base == "b":
+            data = b32decode(rest + "=" * (-len(rest) % 8), casefold=True)
+        elif base == "k":
+            data = from_digits(rest[:200].lower(), digits + ascii_lowercase)
+        elif base == "z":
+            data = from_digits(rest[:200])
+    if not data.startswith(KEY_CID):
+        reason = (
+            f"{brief(text)} is not a peer id: one begins with 12D3, Qm, bafz or k51"
+        )
+        raise LocalProtocolError(reason)
+    return to_base58(data.removeprefix(KEY_CID))
 
 
 def verify(public: bytes, signature: bytes, data: bytes) -> None:
@@ -92,7 +122,7 @@ class Multiaddress(NamedTuple):
             )
             raise LocalProtocolError(reason)
         host = f"[{found[1]}]" if ":" in found[1] else found[1]
-        return cls(parse_address(f"{host}:{found[2]}"), found[3] or "")
+        return cls(parse_address(f"{host}:{found[2]}"), read_peer_id(found[3] or ""))
 
     def __str__(self) -> str:
         host, port = self.address

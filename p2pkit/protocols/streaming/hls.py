@@ -19,7 +19,11 @@ from p2pkit.protocols.streaming.buffer import Segment, digest
 from p2pkit.protocols.streaming.messages import WINDOW
 
 LISTED = 6
-"""Segments in a player's playlist; some older ones can still be fetched."""
+"""Minimum segments in a player's playlist; some older ones can still be fetched."""
+
+MAX_SLOTS = 128
+
+AUDIO_CODECS = ("mp4a", "ac-3", "ec-3", "opus", "flac", "alac")
 
 
 class Part(Struct, frozen=True):
@@ -41,11 +45,16 @@ class Item(Struct):
 
 
 class Playlist(Struct):
-    """What a camera's playlist says; a master playlist has only `variants`."""
+    """What a camera's playlist says; a master playlist has only `variants`.
+
+    Those with video come first. `separate` has the kinds of renditions, such as
+    ``audio``, that are in playlists of their own.
+    """
 
     first: int = 0
     items: list[Item] = []
     variants: list[str] = []
+    separate: dict[str, str] = {}  # by URI
     target_s: float = 0.0
     has_ended: bool = False
 
@@ -61,6 +70,7 @@ def parse(text: str) -> Playlist:
     if not text.lstrip().startswith("#EXTM3U"):
         raise LocalProtocolError("is no HLS playlist, which begins with #EXTM3U")
     found, item, span, end, is_master = Playlist(), Item(), "", 0, False
+    is_audio, audio_only = False, list[str]()
     for line in filter(None, map(str.strip, text.splitlines())):
         tag, _, value = line.partition(":")
         match tag:
@@ -83,15 +93,26 @@ def parse(text: str) -> Playlist:
                 raise LocalProtocolError("is encrypted, and keys are not fetched")
             case "#EXT-X-STREAM-INF":
                 is_master = True
+                codecs = re.search(r'CODECS="([^"]*)"', value.replace(" ", ""))
+                named = codecs[1].lower().split(",") if codecs else [""]
+                is_audio = all(one.startswith(AUDIO_CODECS) for one in named)
+            case "#EXT-X-MEDIA":
+                kind, uri = (
+                    re.search(x, value) for x in (r"TYPE=(\w+)", 'URI="(.*?)"')
+                )
+                if kind and uri:
+                    found.separate[uri[1]] = kind[1].lower()
             case "#EXT-X-ENDLIST":
                 found.has_ended = True
             case _ if line[0] != "#" and is_master:
-                found.variants.append(line)
+                (audio_only if is_audio else found.variants).append(line)
             case _ if line[0] != "#":
                 item.media = _part(line, span, end)
                 found.items.append(item)
                 end = item.media.offset + (item.media.length or 0)
                 item, span = Item(init=item.init), ""
+    found.variants += audio_only
+    found.variants.sort(key=found.separate.__contains__)
     return found
 
 
@@ -117,13 +138,19 @@ class Slot(Struct, frozen=True):
 
 
 class Reel:
-    """The segments that one node has for its player."""
+    """The segments that one node has for its player.
+
+    The target duration must not change, and a playlist must last three times as long
+    (RFC 8216, 6.2.1 and 6.2.2). It is fixed when a show's first playlist is written.
+    """
 
     def __init__(self) -> None:
-        self.slots: deque[Slot] = deque(maxlen=WINDOW)
+        self.slots: deque[Slot] = deque(maxlen=MAX_SLOTS)
         self.has_ended = False
+        self._target_s, self._is_fixed = 1, False
 
-    def add(self, segment: Segment) -> None:
+    def add(self, segment: Segment, target_s: int = 0) -> None:
+        """Append a segment; `target_s` is the camera's target duration, if known."""
         header, sequence, gaps = segment.header, 0, 0
         if self.slots:
             last = self.slots[-1]
@@ -131,25 +158,40 @@ class Reel:
             is_next = follows == (last.segment.show, last.segment.number)
             sequence = last.sequence + 1
             gaps = last.gaps + (header.follows_gap or not is_next)
+            self._is_fixed &= segment.show == last.segment.show
         if header.size:
             if self.has_ended:
                 self.slots.clear()
+                self._target_s, self._is_fixed = 1, False
+            if not self._is_fixed:
+                rounded_s = int(header.duration_s + 0.5)
+                self._target_s = max(self._target_s, target_s, rounded_s)
             names = f"{sequence}.ts", ""
             if header.init_bytes:
                 init = b"".join(segment.chunks)[: header.init_bytes]
                 names = f"{sequence}.m4s", f"{digest(init).hex()}.mp4"
             self.slots.append(Slot(sequence, gaps, *names, segment))
+            while len(self.slots) > max(WINDOW, 2 * len(self._listed())):
+                self.slots.popleft()
         self.has_ended = not header.size
+
+    def _listed(self) -> list[Slot]:
+        found, lasts_s = list[Slot](), 0.0
+        for slot in reversed(self.slots):
+            if len(found) >= LISTED and lasts_s >= 3 * self._target_s:
+                break
+            found.append(slot)
+            lasts_s += slot.segment.header.duration_s
+        return found[::-1]
 
     def playlist(self) -> str:
         """Return the playlist, once there is a segment."""
-        slots = list(self.slots)[-LISTED:]
-        longest_s = max(one.segment.header.duration_s for one in self.slots)
+        slots, self._is_fixed = self._listed(), True
         gaps, init_name = slots[0].gaps, ""
         lines = [
             "#EXTM3U",
             "#EXT-X-VERSION:6",
-            f"#EXT-X-TARGETDURATION:{max(1, int(longest_s + 0.5))}",
+            f"#EXT-X-TARGETDURATION:{self._target_s}",
             f"#EXT-X-MEDIA-SEQUENCE:{slots[0].sequence}",
             f"#EXT-X-DISCONTINUITY-SEQUENCE:{gaps}",
         ]

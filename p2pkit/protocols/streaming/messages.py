@@ -45,6 +45,7 @@ class Header(Struct, frozen=True, array_like=True):
     stripes: Annotated[int, Meta(ge=0, le=CHUNKS)]  # how many trees; 0 for a mesh
     init_bytes: Number = 0  # so many bytes at its start set up an MP4 decoder
     follows_gap: bool = False
+    target_s: Annotated[int, Meta(ge=0, le=int(MAX_SEGMENT_S))] = 0  # of the camera
 
 
 class Announce(Message, frozen=True):

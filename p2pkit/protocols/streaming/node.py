@@ -171,6 +171,7 @@ class Relay:
         duration_s: float = 1.0,
         init_bytes: int = 0,
         follows_gap: bool = False,
+        target_s: int = 0,
     ) -> bytes:
         """Sign a segment and hand it out; return the signature."""
         if len(data) > m.MAX_SEGMENT_BYTES or not 0 < duration_s <= m.MAX_SEGMENT_S:
@@ -186,7 +187,7 @@ class Relay:
         stripes = self.way.stripes if isinstance(self.way, Trees) else 0
         header = m.Header(
             self.key, number, float(duration_s), len(data),
-            b"".join(map(digest, chunks)), stripes, init_bytes, follows_gap,
+            b"".join(map(digest, chunks)), stripes, init_bytes, follows_gap, target_s,
         )  # fmt: skip
         segment = self._add(signed(header, self.secret), None)
         segment.chunks, segment.mask = chunks, m.WHOLE

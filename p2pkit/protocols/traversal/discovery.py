@@ -14,6 +14,7 @@ import msgspec
 
 from p2pkit.core import (
     Address,
+    LocalProtocolError,
     Operation,
     PeerUnreachable,
     RemoteProtocolError,
@@ -48,6 +49,12 @@ class Discovery:
     """One test, from a new socket: an old one has opened holes already."""
 
     def __init__(self, ctx: BindContext, server: Address) -> None:
+        if ctx.me.address[0] in ("0.0.0.0", "::"):
+            reason = (
+                f"cannot detect a NAT while listening at {ctx.me.address[0]}: listen "
+                "at the address of one interface"
+            )
+            raise LocalProtocolError(reason)
         self.ctx, self.server = ctx, server
         self.operation: Operation[Discovered] = Operation("discover")
         self.socket = ctx.bind((ctx.me.address[0], 0), self._on_datagram)

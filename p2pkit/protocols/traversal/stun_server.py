@@ -33,6 +33,9 @@ OLD_NAMES = (
 )
 """The same three for a client of RFC 3489, which sends no cookie."""
 
+MAX_PADDING_BYTES = 65_000
+"""Leaves room in a datagram for the other attributes."""
+
 
 class StunServer:
     """Answers at one address, or at all four pairs of two hosts and two ports."""
@@ -57,11 +60,18 @@ class StunServer:
             refusal = request.answer({Attribute.UNKNOWN_ATTRIBUTES: unknown}, error=420)
             self._send(at, client, refusal)
             return
+        padding = request.get(Attribute.PADDING)
+        if padding is not None and request.get(Attribute.RESPONSE_PORT) is not None:
+            self._send(at, client, request.answer({}, error=400))  # RFC 5780, 6.1
+            return
         origin = self._changed(at, change)
         mapped, source, other = NAMES if request.tid.startswith(COOKIE) else OLD_NAMES
-        values = {mapped: client}
+        values: dict[Attribute, Address | bytes] = {mapped: client}
+        if padding is not None:  # no longer than the request's, so it amplifies nothing
+            values[Attribute.PADDING] = bytes(min(len(padding), MAX_PADDING_BYTES))
         if self.sockets:
             values |= {
+                Attribute.MAPPED_ADDRESS: client,
                 source: origin,
                 other: self._changed(at, CHANGE_HOST | CHANGE_PORT),
             }

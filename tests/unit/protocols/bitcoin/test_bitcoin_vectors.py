@@ -1,5 +1,7 @@
 """Bytes that others have published, and bytes that nobody should send."""
 
+import hashlib
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -12,6 +14,7 @@ from p2pkit.protocols.bitcoin import (
     Output,
     Transaction,
     merkle,
+    ripemd,
     script,
     work,
 )
@@ -19,7 +22,7 @@ from p2pkit.protocols.bitcoin import messages as m
 from p2pkit.protocols.bitcoin.block import genesis
 from p2pkit.protocols.bitcoin.encoding import Reader, sha256d, to_hex
 from p2pkit.protocols.bitcoin.rules import subsidy
-from p2pkit.protocols.bitcoin.wallet import lock_of
+from p2pkit.protocols.bitcoin.wallet import Wallet, lock_of
 from p2pkit.protocols.bitcoin.wire import KINDS
 
 # BIP 143, "Native P2WPKH": its first input is signed the old way, its second the new.
@@ -127,3 +130,30 @@ def test_any_body_is_malformed_or_a_message_that_can_be_said_again(command, body
     heard = codec.decode(codec.encode(m.Unknown(command, body)))
 
     assert isinstance(heard, m.Malformed) or codec.decode(codec.encode(heard)) == heard
+
+
+@pytest.mark.parametrize(
+    ("data", "digest"),
+    [
+        (b"", "9c1185a5c5e9fc54612808977ee8f548b2258d31"),
+        (b"message digest", "5d0689ef49d2fae572b881b123a85ffa21595f36"),
+        (b"1234567890" * 8, "9b752e45573d4b39f4dbd3323cab82bf63326bfb"),
+    ],
+)
+def test_ripemd160_needs_no_openssl(monkeypatch, data, digest):
+    def unsupported(*_):
+        raise ValueError("unsupported hash type ripemd160")
+
+    monkeypatch.setattr(hashlib, "new", unsupported)
+
+    assert ripemd.ripemd160(data).hex() == digest
+
+
+@pytest.mark.parametrize(
+    "lock",
+    [b"\xa9\x14" + bytes(20) + b"\x87", b"\0\x20" + bytes(32), b"\x51\x20" + bytes(32)],
+    ids=["P2SH", "P2WSH", "Taproot"],
+)
+def test_a_wallet_pays_to_no_script_that_nodes_do_not_verify(lock):
+    with pytest.raises(LocalProtocolError, match="any miner could take the coins"):
+        Wallet("ann").pay({bytes(36): 10**8}, Output(10**6, lock), 1)

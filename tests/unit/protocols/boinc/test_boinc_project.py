@@ -283,3 +283,17 @@ def test_arrays_and_huge_numbers_come_back(dtype):
 def test_what_is_no_plain_data_is_not_read(data):
     with pytest.raises(ValueError, match=r"\w"):
         values.loads(data)
+
+
+def test_a_restored_client_reports_its_results_and_gets_work_as_a_new_host():
+    site = Site(units=3, quorum=1)
+    guest = Guest(site)
+    guest.call(rpc_seqno=500)
+    guest.upload(b"42")
+
+    result = element("result", name=guest.task, state=5)
+    reply = guest.call(result, cpu_req_instances=1)
+
+    assert int(text(reply, "hostid")) == guest.number + 1
+    assert text(text(reply, "result"), "name") not in ("", guest.task)
+    assert site.db.tasks[guest.task].ended_s is not None

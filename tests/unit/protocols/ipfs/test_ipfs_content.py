@@ -26,6 +26,7 @@ from p2pkit.protocols.ipfs.chunkers import GEAR, gear_hashes
 from p2pkit.protocols.ipfs.cid import DAG_PB, SHA2_256
 from p2pkit.protocols.ipfs.exporter import read, resolve
 from p2pkit.protocols.ipfs.unixfs import DagNode, Kind, Link
+from p2pkit.protocols.libp2p.identity import Multiaddress
 from tests.dags import put
 from tests.sizes import large
 
@@ -157,3 +158,28 @@ def test_garbled_blocks_and_messages_raise_only_our_errors() -> None:
             extract(put(blocks, garbled(rng.choice(originals))), blocks)
             taken += 1
     assert 0 < taken < 200
+
+
+def test_the_empty_block_is_in_every_store():
+    assert extract(Cid.of(b""), Blocks()) == b""
+
+
+def test_a_repeated_name_resolves_to_its_first_entry():
+    blocks = Blocks()
+    links = tuple(Link(add(data, blocks), 0, b"a") for data in (b"first", b"second"))
+    folder = DagNode(Kind.FOLDER, links=links).encode()
+    blocks.put(root := Cid.of(folder, DAG_PB), folder)
+
+    assert extract(f"{root}/a", blocks) == b"first"
+
+
+def test_a_peer_id_may_be_written_as_a_cid():
+    # One id in both forms, from libp2p's specification of peer ids.
+    as_cid = "bafzbeie5745rpv2m6tjyuugywy4d5ewrqgqqhfnf445he3omzpjbx5xqxe"
+    where = "/ip4/127.0.0.1/tcp/1/p2p/"
+
+    found = Multiaddress.parse(where + as_cid).peer_id
+
+    assert found == "QmYyQSo1c1Ym7orWxLYvCrM2EmxFTANf8wXmmE7DWjhx5N"
+    with pytest.raises(LocalProtocolError, match="is not a peer id"):
+        Multiaddress.parse(f"{where}{Cid.of(b'x')}")

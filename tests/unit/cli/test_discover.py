@@ -1,0 +1,12 @@
+"""`p2pkit call turn discover` reports no NAT where there is none."""
+
+import json
+
+
+def test_a_client_that_listens_on_all_interfaces_is_public(start_node, p2pkit):
+    server = start_node(protocol="turn").listen
+    everywhere = ("--listen", "0.0.0.0:0", "--allow-outside")
+
+    done = p2pkit("call", "turn", "discover", server, *everywhere, timeout_s=50)
+
+    assert json.loads(done.stdout)["kind"] == "public", done.stderr

@@ -1,0 +1,16 @@
+"""What the commands print is JSON, which has no Infinity and no NaN."""
+
+from math import inf, nan
+
+from p2pkit.cli.boinc import _shown
+from p2pkit.cli.node import to_json
+from p2pkit.protocols.boinc import values
+
+
+def test_numbers_that_are_not_finite_become_strings():
+    given, shown = (
+        [1.5, inf, {"x": -inf}, nan],
+        [1.5, "Infinity", {"x": "-Infinity"}, "NaN"],
+    )
+
+    assert to_json(given) == _shown(values.dumps(given)) == shown
