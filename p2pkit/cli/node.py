@@ -46,6 +46,7 @@ if TYPE_CHECKING:
 
 ANY_PORT: Address = ("127.0.0.1", 0)
 NAME = "n00"
+MAX_SHARED_BYTES = 256 << 20
 
 
 @dataclass(frozen=True)
@@ -147,6 +148,12 @@ def _share_files(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
         reason = f"{plan.protocol} shares no files: leave --share out"
         raise LocalProtocolError(reason)
     try:
+        if sum(path.stat().st_size for path in share) > MAX_SHARED_BYTES:
+            reason = (
+                f"{plan.protocol} keeps shared files in memory, and these have over "
+                f"{MAX_SHARED_BYTES >> 20} MiB: share them with bittorrent or ipfs"
+            )
+            raise LocalProtocolError(reason)
         files = [(path.name, path.read_bytes()) for path in share]
     except OSError as error:
         reason = f"{error.filename} cannot be shared: {error.strerror}"

@@ -201,9 +201,9 @@ def _read(torrent: str) -> Magnet | Metainfo:
 
 
 def _read_torrent(path: Path) -> Metainfo:
-    require_size(path.stat().st_size)
+    require_size(size := path.stat().st_size)
     with path.open("rb") as file:  # a pipe or a device has no size
-        return Metainfo.read(file.read(MAX_TORRENT_BYTES + 1))
+        return Metainfo.read(file.read(size or MAX_TORRENT_BYTES + 1))
 
 
 class Getter:

@@ -18,7 +18,7 @@ from p2pkit.core.edge_tables import (
     ends_in,
 )
 from p2pkit.core.errors import brief
-from p2pkit.core.tables import FormatError, table_from
+from p2pkit.core.tables import FormatError, require_size, table_from
 
 WRAPPERS = ("topology", "body", "graph", "elements", "network")
 """Keys under which a document keeps the graph itself."""
@@ -73,6 +73,7 @@ def _are_columns(value: Mapping[str, Any]) -> bool:
 
 
 def _of_list(items: list[Any], form: str | None, columns: Columns | None) -> Edges:
+    require_size(len(items), 0)
     if items and all(isinstance(one, dict) for one in items):
         return _of_records(items, columns)
     if not all(isinstance(one, list) for one in items):

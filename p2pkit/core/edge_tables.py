@@ -27,6 +27,9 @@ from p2pkit.core.tables import (
 )
 
 MAX_EDGES = MAX_ROWS
+MAX_COLUMNS = 20
+"""Maximum columns whose content is compared with their title."""
+
 MAX_TITLE_ROWS = 20
 """Maximum rows of titles and export details above a header."""
 
@@ -237,8 +240,10 @@ def _header(
         return (), rows
     if len(first.cells) < 2:
         raise FormatError(f"{first} may be a title or a node; {HEADER}")
-    shapes = [{_shape(row.cell(c)) for row in rest} for c in range(len(first.cells))]
-    pairs = list(zip(map(_shape, first.cells), shapes, strict=True))
+    pairs = [
+        (_shape(title), {_shape(row.cell(column)) for row in rest})
+        for column, title in enumerate(first.cells[:MAX_COLUMNS])
+    ]
     is_even = len(first.cells) == len(rest[0].cells)
     if is_even and any(
         one == "word" and not {"word", ""} & kinds for one, kinds in pairs

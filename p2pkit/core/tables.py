@@ -17,8 +17,8 @@ from typing import Any, NamedTuple
 
 from p2pkit.core.errors import P2PError
 
-MAX_ROWS, MAX_CELLS = 500_000, 3_000_000
-"""Largest table that is read. Reading one of that size takes under 1 GB."""
+MAX_ROWS, MAX_CELLS, MAX_LINE_LENGTH = 500_000, 3_000_000, 2_000_000
+"""Largest table that is read."""
 
 
 class FormatError(P2PError, ValueError):
@@ -124,10 +124,12 @@ def table_of(text: str) -> Table:
     >>> table_of('# friends\n"Ann #1", Bob\n,\nBob,Cid\n').rows
     [Row(line=2, cells=('Ann #1', 'Bob')), Row(line=4, cells=('Bob', 'Cid'))]
     """
-    require_size(text.count("\n"), sum(map(text.count, ",;|")))
+    require_size(max(map(text.count, "\r\n")), sum(map(text.count, ",;|")))
     require_size(0, len(text.split(maxsplit=MAX_CELLS)))
     text = unicodedata.normalize("NFC", with_new_lines(text).replace("\ufeff", ""))
     lines = text.split("\n")
+    if max(map(len, lines)) > MAX_LINE_LENGTH:
+        raise FormatError(f"a line is longer than the limit of {MAX_LINE_LENGTH:,}")
     separator = _separator(lines)
     rows: list[Row] = []
     comments: list[Row] = []
@@ -145,8 +147,9 @@ def table_of(text: str) -> Table:
         if widths == {len(first.cells)}:  # a printed DataFrame: its index has no title
             rows[0] = Row(first.line, ("", *first.cells))
     above = [one.cells for one in comments if rows and one.line < rows[0].line]
-    while rows and not any(row.cells[0] for row in rows):  # an empty first column
-        rows = [Row(row.line, row.cells[1:]) for row in rows]
+    firsts = (next(at for at, cell in enumerate(x.cells) if cell) for x in rows)
+    if empty := min(firsts, default=0):  # columns left of the table
+        rows = [Row(row.line, row.cells[empty:]) for row in rows]
     return Table(rows, above[-1] if above else (), separator)
 
 

@@ -27,6 +27,7 @@ from p2pkit.core.edge_tables import (
 )
 from p2pkit.core.errors import brief
 from p2pkit.core.tables import (
+    MAX_CELLS,
     FormatError,
     Table,
     decoded,
@@ -164,7 +165,8 @@ def read_file(path: str | os.PathLike[str]) -> bytes:
     """Return the content of a file of bounded size, decompressed if it is gzip."""
     try:
         with open(path, "rb") as file:
-            data = file.read(MAX_FILE_BYTES + 1)
+            size = os.fstat(file.fileno()).st_size or MAX_FILE_BYTES  # 0 for a pipe
+            data = file.read(min(size, MAX_FILE_BYTES) + 1)
         if data.startswith(b"\x1f\x8b") and len(data) <= MAX_FILE_BYTES:
             data = gzip.GzipFile(fileobj=io.BytesIO(data)).read(MAX_FILE_BYTES + 1)
     except (OSError, EOFError, zlib.error) as error:
@@ -215,7 +217,7 @@ def _json(text: str) -> Any:
     bare = re.sub(r"\A(\s*(//|#).*\n)*\s*", "", text)
     if not bare.startswith(("{", "[")):
         return None
-    require_size(0, sum(map(bare.count, ",[{")))
+    require_size(bare.count("}\n{"), sum(map(bare.count, ",[{")))
     try:
         return json.loads(bare, object_pairs_hook=_without_repeats)
     except json.JSONDecodeError as error:
@@ -240,6 +242,7 @@ def _table_of_records(records: Any) -> Table:
         (records,) = records.values()
     if not isinstance(records, list):
         raise FormatError("JSON must hold a list of records")
+    require_size(len(records), 0)
     if all(isinstance(one, list) for one in records):
         return table_from(records)
     titles = list(dict.fromkeys(key for one in records for key in one))
@@ -272,7 +275,7 @@ def _edges_in_file(
         raise FormatError("DOT is not read: save the graph as GraphML or an edge list")
     is_pajek = re.search(r"(?m)^\*(vertices|network)\b", start)
     if is_pajek or re.search(r"(?m)^\s*graph\s*\[", start):
-        require_size(0, len(text.split(maxsplit=10**7)))
+        require_size(0, len(text.split(maxsplit=MAX_CELLS)))
         if is_pajek:
             return _edges_in_graph("Pajek", _pajek(text))
         return _edges_in_graph("GML", nx.parse_gml(text, label="id"))

@@ -11,6 +11,7 @@ import asyncio
 import os
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 from io import FileIO
 from itertools import accumulate
 from pathlib import Path
@@ -23,11 +24,14 @@ from p2pkit.core import (
 from p2pkit.protocols.bittorrent import File, Metainfo
 from p2pkit.protocols.bittorrent.messages import Version
 from p2pkit.protocols.bittorrent.metainfo import aligned, usual_piece_length
-from p2pkit.protocols.bittorrent.pieces import describe_store, is_whole
+from p2pkit.protocols.bittorrent.pieces import BLOCK_BYTES, describe_store, is_whole
 from p2pkit.protocols.bittorrent.untrusted import MAX_NAME_BYTES, shortened
 
 MAX_OPEN = 32
 """Files of one torrent that are open at a time."""
+
+MIN_THREAD_BYTES, MAX_RUN_BYTES = 1 << 17, 1 << 22
+"""Consecutive blocks: fewer are not worth a thread, and more are not kept in memory."""
 
 PART = ".p2pkit-part"
 
@@ -40,6 +44,10 @@ class FileStore:
 
     `files`: in their order. `root`: the file, or the folder that holds the files.
     `is_part`: whether it is incomplete, and may be written to.
+
+    Consecutive blocks are collected in memory, where their piece is hashed, and then
+    written by a worker thread. An error in writing is raised by the next call, at the
+    latest by `flush`. The thread has the files to itself: all other access waits.
     """
 
     def __init__(
@@ -48,9 +56,19 @@ class FileStore:
         self.files, self.root, self.is_part = files, root, is_part
         self._ends = list(accumulate(one.length for one in files))
         self._open: dict[tuple[int, bool], FileIO] = {}
+        self._run: list[bytes] = []  # consecutive blocks that are not written yet
+        self._run_at = self._run_bytes = 0
+        self._worker: ThreadPoolExecutor | None = None
+        self._writing: Future[None] | None = None
 
     def read(self, at: int, size: int) -> bytes:
         """Return the bytes at a place; fewer where a file ends too early."""
+        start = at - self._run_at
+        if 0 <= start <= self._run_bytes - size:
+            self._run = [b"".join(self._run)]
+            return self._run[0][start : start + size]
+        if self._run or self._writing:
+            self.flush()
         found: list[bytes] = []
         for index, start, length in self.spans(at, size):
             if self.files[index].is_padding:
@@ -71,6 +89,32 @@ class FileStore:
 
     def write(self, at: int, data: bytes) -> None:
         """Put bytes at a place."""
+        if len(data) != BLOCK_BYTES or not self.is_part:
+            self.flush()
+            self._write(at, data)
+            return
+        if at != self._run_at + self._run_bytes or self._run_bytes >= MAX_RUN_BYTES:
+            self._write_run(in_thread=self._run_bytes >= MIN_THREAD_BYTES)
+            self._run_at = at
+        self._run.append(data)
+        self._run_bytes += len(data)
+
+    def flush(self) -> None:
+        """Return once all that was written is in the files."""
+        self._write_run(in_thread=False)
+
+    def _write_run(self, *, in_thread: bool) -> None:
+        writing, self._writing = self._writing, None
+        run, self._run, self._run_bytes = b"".join(self._run), [], 0
+        if writing is not None:
+            writing.result()
+        if in_thread:
+            self._worker = self._worker or ThreadPoolExecutor(1, "p2pkit-disk")
+            self._writing = self._worker.submit(self._write, self._run_at, run)
+        elif run:
+            self._write(self._run_at, run)
+
+    def _write(self, at: int, data: bytes) -> None:
         view = memoryview(data)
         for index, start, length in self.spans(at, len(data)):
             part, view = view[:length], view[length:]
@@ -86,9 +130,15 @@ class FileStore:
 
     def close(self) -> None:
         """Close the files; what is read or written next opens them again."""
-        for file in self._open.values():
-            file.close()
-        self._open.clear()
+        try:
+            self.flush()
+        finally:
+            if self._worker is not None:
+                self._worker.shutdown()
+                self._worker = None
+            for file in self._open.values():
+                file.close()
+            self._open.clear()
 
     def __enter__(self) -> Self:
         return self
@@ -98,6 +148,7 @@ class FileStore:
 
     def finish(self) -> None:
         """Create empty files and symbolic links, and set executable bits."""
+        self.flush()
         for index, one in enumerate(self.files):
             path = self.root.joinpath(*one.path)
             try:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import random
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from p2pkit.core import LocalProtocolError
+from p2pkit.core import LocalProtocolError, TransportError
 from p2pkit.protocols.bittorrent import File, Metainfo
 from p2pkit.protocols.bittorrent.pieces import describe_bytes
 from p2pkit.services.torrents import (
@@ -140,3 +141,31 @@ def test_the_longest_name_has_room_for_the_suffix(tmp_path: Path) -> None:
         store.write(0, b"hello")
 
         assert settle(metainfo, store).read_bytes() == b"hello"
+
+
+def test_blocks_in_any_order_are_read_back_and_reach_the_files(tmp_path: Path) -> None:
+    rng, size = random.Random(7), 1 << 14
+    content = bytearray(200 * size)
+    files = [File(("a",), 70 * size + 5), File(("b",), 130 * size - 5)]
+
+    with FileStore(files, tmp_path / "x", is_part=True) as store:
+        store.write(0, bytes(content))
+        for _ in range(100):
+            first = rng.randrange(180)
+            for at in range(first * size, (first + rng.randrange(20)) * size, size):
+                content[at : at + size] = block = rng.randbytes(size)
+                store.write(at, block)
+            at = rng.choice([first, rng.randrange(199)]) * size + 3
+            assert store.read(at, size) == content[at : at + size]
+
+    assert b"".join((tmp_path / "x" / x).read_bytes() for x in "ab") == content
+
+
+def test_an_error_of_the_writing_thread_is_raised(tmp_path: Path) -> None:
+    (tmp_path / "x").mkdir()  # in the file's way
+    store = FileStore([File((), 1 << 20)], tmp_path / "x", is_part=True)
+    for block in (*range(16), 40):
+        store.write(block << 14, bytes(1 << 14))
+
+    with pytest.raises(TransportError, match="cannot be written"):
+        store.close()

@@ -106,7 +106,9 @@ def test_bad_input_is_counted_and_told_and_loses_nothing(reason, do):
     assert site.project.counts == {reason: 1}
     assert len(refused.why.splitlines()) == 1
     assert site.db.units["b_0"].output == b"42"
-    assert [host.credit for host in site.db.hosts.values()] == [0.1, 0]
+    assert [host.credit for host in site.db.hosts.values()] == [0.1, 0] + [0] * (
+        reason == "request out of order"  # which enrolls a new host
+    )
 
 
 def test_a_reply_that_nobody_asked_for_is_refused():
