@@ -12,7 +12,9 @@ from typing import Any, NamedTuple
 
 from p2pkit.core import Address, Contact, Event, RemoteProtocolError
 from p2pkit.core.driver import NodeTimer, seeded
-from p2pkit.harness.run import shown
+from p2pkit.harness.playback import MAX_MESSAGES, Playback, mark_of
+from p2pkit.harness.run import COLLECTORS, shown
+from p2pkit.observe.frames import Mark, NodeFrame
 
 ME: Address = ("127.1.0.0", 7000)
 
@@ -112,7 +114,9 @@ class OneNode:
         self.ctx = MockContext(seed, self.codec, node_id)
         self.node = protocol(self.ctx, config)
         self.story: list[str] = []
-        self._told = 0
+        self._messages: list[tuple[float, Address, Address, Any]] = []
+        for runs in COLLECTORS:
+            runs.append(self)
         self.node.bootstrap(self.neighbors)
 
     def hear(self, sender: Address | int, message: Any) -> list[Said]:
@@ -122,6 +126,7 @@ class OneNode:
         """
         who = self.neighbors[sender] if isinstance(sender, int) else sender
         self._tell(f"{self.name_of(who)} -> node: {shown(message)}")
+        self._messages.append((self.ctx.now_s, who, ME, message))
         try:
             self.node.receive(who, self.codec.decode(self.codec.encode(message)))
         except RemoteProtocolError as error:
@@ -142,6 +147,7 @@ class OneNode:
         """Return what the node has sent since the last time."""
         said, self.ctx.said = self.ctx.said, []
         for one in said:
+            self._messages.append((one.at_s, ME, one.to, one.message))
             self._tell(
                 f"node -> {self.name_of(one.to)}: {shown(one.message)}", one.at_s
             )
@@ -157,6 +163,28 @@ class OneNode:
         """Return the last things that happened, as sentences."""
         self.take()
         return tuple(self.story[-most:])
+
+    def playback(self) -> Playback:
+        """Return the messages so far as a recording for `watch`.
+
+        Simultaneous messages are spaced by a millisecond, which shows their order.
+        """
+        self.take()
+        messages = self._messages[-MAX_MESSAGES:]
+        names = {one: self.name_of(one) for one in (ME, *self.neighbors)}
+        names |= {x: self.name_of(x) for one in messages for x in one[1:3]}
+        names[ME] = "your node"
+        marks: list[Mark] = []
+        for at_s, source, target, message in messages:
+            shown_s = max(at_s, (marks[-1].at_s if marks else 0.0) + 0.001)
+            data = self.codec.encode(message)
+            marks.append(mark_of(shown_s, names[source], names[target], message, data))
+        nodes = [
+            NodeFrame(name, number, address, "alive")
+            for number, (address, name) in enumerate(names.items())
+        ]
+        links = [(names[ME], one.name) for one in nodes[1:]]
+        return Playback(nodes, marks, links)
 
     def _tell(self, text: str, at_s: float | None = None) -> None:
         self.story.append(f"T={self.ctx.now_s if at_s is None else at_s:.3f} {text}")

@@ -6,9 +6,11 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import nullcontext, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
 from typing import Any, Literal, NamedTuple, TypeVar
+
+from msgspec.structs import replace
 
 from p2pkit.core import (
     Address,
@@ -25,17 +27,34 @@ from p2pkit.core import (
 )
 from p2pkit.core.context import verbs_of
 from p2pkit.faults import Partition, Plan
+from p2pkit.harness.playback import MAX_MESSAGES, Change, Playback, mark_of
 from p2pkit.harness.scenario import Act, Cut, NodeAt, Scenario
 from p2pkit.harness.subject import Examined, StudentError
 from p2pkit.harness.verdict import Finding
 from p2pkit.net import Network
-from p2pkit.observe.frames import Flight, pair
+from p2pkit.observe.frames import Flight, NodeFrame, Note, State, pair
 from p2pkit.observe.values import copied
 from p2pkit.sim import Simulation
 from p2pkit.sim.simulation import BREATH
 
 E = TypeVar("E", bound=Event)
 LAST_EVENTS = 10
+
+STATES: Mapping[str, State] = {"kill": "dead", "stop": "dead", "pause": "paused"}
+"""The state in which a fault leaves a node, unless that is alive."""
+
+COLLECTORS: list[list[Any]] = []
+"""Lists to which each new `Run` and `OneNode` adds itself, see `collected`."""
+
+
+@contextmanager
+def collected() -> Iterator[list[Any]]:
+    """Collect every `Run` and `OneNode` that any thread creates meanwhile."""
+    COLLECTORS.append([])
+    try:
+        yield COLLECTORS[-1]
+    finally:
+        COLLECTORS.pop()
 
 
 class Run:
@@ -62,6 +81,8 @@ class Run:
         self.nodes: list[Any] = []
         self.results: dict[int, Any] = {}
         self.failures: dict[str, StudentError] = {}
+        for runs in COLLECTORS:
+            runs.append(self)
 
     def __repr__(self) -> str:
         counts = _listed(self.journal.counts()) or "no messages"
@@ -140,6 +161,41 @@ class Run:
         # The sort is stable: of one moment, messages stand before what they led to.
         told.sort(key=lambda one: one[0])
         return tuple(text for _, text in told[-LAST_EVENTS:])
+
+    def playback(self, from_s: float | None = None) -> Playback:
+        """Return the run as a recording for `watch`.
+
+        It has at most `MAX_MESSAGES` messages: the last, or those from `from_s` on.
+        """
+        scenario, names = self.scenario, self.names
+        sent = [x for x in self.journal.of("sent") if x.at_s >= (from_s or 0.0)]
+        sent = sent[-MAX_MESSAGES:] if from_s is None else sent[:MAX_MESSAGES]
+        flights = {
+            (x.sent_s, x.source, x.target, x.data): x for x in self.journal.flights()
+        }
+        marks = []
+        for at_s, source, target, _, message, data in sent:
+            heard_s = flights[at_s, source, target, data].heard_s
+            took_s = 0.0 if heard_s is None else heard_s - at_s
+            mark = mark_of(at_s, source, target, message, data)
+            marks.append(replace(mark, took_s=took_s, ok=heard_s is not None))
+        nodes = [
+            NodeFrame(one.name, one.me.id, one.me.address, "alive")
+            for one in self.nodes
+        ] or [NodeFrame(names[0], 0, scenario.address(0), "alive")]
+        strangers = dict.fromkeys(x.target for x in marks if x.target not in names)
+        nodes += [NodeFrame(name, 0, ("", 0), "foreign") for name in strangers]
+        changes: list[Change] = [
+            (x.at_s, names[x.node], STATES.get(x.what, "alive")) for x in scenario.fates
+        ]
+        notes = [
+            Note(x.at_s, f"{x.what} {names[x.node]}", x.at_s) for x in scenario.fates
+        ]
+        for cut in scenario.cuts:
+            groups = tuple(tuple(names[one] for one in group) for group in cut.groups)
+            notes.append(Note(cut.from_s, "partition", cut.until_s, groups))
+        links = [(names[a], names[b]) for a, b in scenario.links or ()]
+        return Playback(nodes, marks, links, changes, notes)
 
     def _ask(self, number: int, act: Act, args: tuple[Any, ...]) -> None:
         value = self.ask(act.node, act.verb, *copied(args))

@@ -48,7 +48,8 @@ def watch(
     ----------
     cluster : Cluster
         What to watch, on either carrier. A graph, as ``cluster.graph()`` returns it,
-        does not live: it gives a still.
+        does not live: it gives a still. A finished `Run` of a scenario or a lab opens
+        as a recording.
     path : optional
         A lookup, a rumor, ... to play at once, see `LiveView.play`.
     layout : str or mapping, optional
@@ -80,6 +81,9 @@ def watch(
     TransportError
         If the page's port is taken.
     """
+    if hasattr(cluster, "playback"):  # a finished run opens paused at its start
+        cluster = cluster.playback()
+        settings = {"paused": True, "at_s": cluster.start_s} | settings
     chosen = Settings(color_by=color_by, size_by=size_by, **settings)
     form = _form(where) if hasattr(cluster, "frames") else "still"
     view = LiveView(cluster, layout, chosen, form, port, speed)

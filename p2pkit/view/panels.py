@@ -98,6 +98,8 @@ def content(
     """Return a message's type, fields and bytes; `data` may be only its beginning."""
     found: dict[str, Any] = {"label": "bytes", "size_bytes": size_bytes}
     found |= {"hex": data[:MAX_BYTES_SHOWN].hex(), "fields": fields}
+    if desk.run is None and not hasattr(desk.cluster, "captured"):
+        return found
     if desk.run is None:
         return found | {"note": "Select the link to read the packets of a capture."}
     if len(data) < size_bytes:

@@ -225,7 +225,9 @@ def _note_strange(places: list[_Place], notes: list[str]) -> None:
                 said = ", ".join(pried)
                 notes.append(f"{place.title} uses {said}, which no lab needs")
         mark = mark_of(place.cell)
-        if mark is not None and mark.grade_id != place.name:
+        # Earlier releases of the labs had more cells for predictions.
+        is_known = mark is None or re.fullmatch(r"prediction-\d", mark.grade_id)
+        if mark is not None and mark.grade_id != place.name and not is_known:
             said = mark.grade_id[:60]
             notes.append(
                 f"{place.title} claims to be {said!r}, which is not in this lab"

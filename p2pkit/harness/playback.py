@@ -1,0 +1,147 @@
+"""Playback: the messages of a finished run, in the form that `watch` shows."""
+
+from __future__ import annotations
+
+import threading
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import groupby
+from typing import Any, Self
+
+from msgspec.structs import replace
+
+from p2pkit.core import ClusterError, Tally
+from p2pkit.observe.frames import Frame, Mark, NodeFrame, Note, Scene, State
+
+MAX_MESSAGES = 4_000
+"""Maximum messages in a playback, which a view receives all at once."""
+
+MAX_FRAMES = 400
+
+Change = tuple[float, str, State]
+"""When which node entered which state."""
+
+
+def mark_of(at_s: float, source: str, target: str, message: Any, data: bytes) -> Mark:
+    """Return a message with its decoded fields, as the view draws it."""
+    names = getattr(message, "__struct_fields__", ())
+    return Mark(
+        "message", source, target, type(message).__name__, at_s, size_bytes=len(data),
+        data=data, fields=tuple((x, repr(getattr(message, x))[:200]) for x in names),
+    )  # fmt: skip
+
+
+class Playback:
+    """A recording of a run: pass it to `watch`.
+
+    Parameters
+    ----------
+    nodes : sequence of NodeFrame
+        The nodes.
+    marks : sequence of Mark
+        The messages to show, in order of time.
+    links : iterable of (str, str)
+        The topology; if empty, an edge appears with the first message along it.
+    changes, notes : iterable
+        Crashes, pauses and restarts of nodes, and labels for the time axis.
+    """
+
+    def __init__(
+        self,
+        nodes: Sequence[NodeFrame],
+        marks: Sequence[Mark],
+        links: Iterable[tuple[str, str]] = (),
+        changes: Iterable[Change] = (),
+        notes: Iterable[Note] = (),
+    ) -> None:
+        self._nodes, self._marks = list(nodes), marks
+        self.start_s = max(0.0, marks[0].at_s - 0.001) if marks else 0.0
+        self._film = list(self._frames(list(links), sorted(changes), tuple(notes)))
+
+    def _frames(
+        self,
+        links: list[tuple[str, str]],
+        changes: list[Change],
+        notes: tuple[Note, ...],
+    ) -> Iterator[Frame]:
+        nodes = {one.name: one for one in self._nodes}
+        edges = dict.fromkeys((*ends, "link") for x in links for ends in (x, x[::-1]))
+        yield Frame(
+            number=1, at_s=self.start_s, nodes=tuple(self._nodes), linked=tuple(edges),
+            notes=notes,
+        )  # fmt: skip
+        span_s = self._marks[-1].at_s - self.start_s if self._marks else 0.0
+        step_s = max(span_s / MAX_FRAMES, 0.0005)
+        groups = groupby(self._marks, lambda one: one.at_s // step_s)
+        for number, (_, group) in enumerate(groups, 2):
+            marks, changed = tuple(group), dict[str, None]()
+            while changes and changes[0][0] <= marks[-1].at_s:
+                _, name, state = changes.pop(0)
+                nodes[name], changed[name] = replace(nodes[name], state=state), None
+            used = ((one.source, one.target, "talked") for one in marks if not links)
+            new = {edge: None for edge in used if edge not in edges}
+            edges |= new
+            yield Frame(
+                number=number, at_s=marks[-1].at_s, marks=marks, linked=tuple(new),
+                nodes=tuple(nodes[name] for name in changed),
+            )  # fmt: skip
+
+    def playback(self) -> Self:
+        """Return itself, as a `Run` returns its recording."""
+        return self
+
+    def frames(self, marks_hz: float = 0.0) -> _Feed:
+        """Return a feed that delivers the whole recording at once."""
+        return _Feed(self._film)
+
+    def now(self) -> float:
+        """Return the end of the recording, in seconds of the run."""
+        return self._film[-1].at_s
+
+    def graph(self) -> Any:
+        """Return the overlay at the end of the recording."""
+        from p2pkit.view.picture import overlay_of
+
+        scene = Scene()
+        for frame in self._film:
+            scene.apply(frame)
+        return overlay_of(scene)
+
+    def traffic(self, a: int, b: int) -> dict[str, Tally]:
+        """Return the recorded messages between two nodes, by type."""
+        ends = {self._nodes[a].name, self._nodes[b].name}
+        counts, sizes = Counter[str](), Counter[str]()
+        for one in self._marks:
+            if {one.source, one.target} == ends:
+                counts[one.label] += 1
+                sizes[one.label] += one.size_bytes
+        return {kind: Tally(count, sizes[kind]) for kind, count in counts.items()}
+
+    def __iter__(self) -> Iterator[NodeFrame]:
+        return iter(self._nodes)
+
+    def __len__(self) -> int:
+        return len(self._nodes)
+
+    def __repr__(self) -> str:
+        return (
+            f"<Playback of {len(self._marks):,} messages among {len(self)} nodes, "
+            f"from {self.start_s:.3f} to {self.now():.3f} s: pass it to watch()>"
+        )
+
+
+class _Feed:
+    """Frames, taken as from a cluster's feed."""
+
+    def __init__(self, film: list[Frame]) -> None:
+        self._film, self._closed = film, threading.Event()
+
+    def take(self, timeout_s: float = 1.0) -> list[Frame]:
+        film, self._film = self._film, []
+        if self._closed.wait(0.0 if film else timeout_s):
+            reason = "the playback is closed"
+            raise ClusterError(reason)
+        return film
+
+    def close(self) -> None:
+        self._closed.set()
