@@ -222,6 +222,9 @@ def beside(*panels: Diagram, caption: str = "") -> Diagram:
     canvas, x = _Canvas(), 0.0
     for panel in panels:
         canvas.parts.append(f'<g transform="translate({x:.0f})">{panel.body}</g>')
+        if x:
+            rule = f"M{x:.0f} {MARGIN}V{panel.height - MARGIN:.0f}"
+            canvas.parts.append(f'<path d="{rule}" stroke="#d5d9df"/>')
         middle = (x + panel.width / 2, panel.height / 2)
         canvas.cover(middle, panel.width - 2 * MARGIN, panel.height - 2 * MARGIN)
         x += panel.width
