@@ -16,7 +16,7 @@ from typing import Protocol as Interface
 import msgspec
 
 from p2pkit.core.addresses import Address, Contact, Edge, format_address
-from p2pkit.core.driver import Socket
+from p2pkit.core.driver import Late, Socket
 from p2pkit.core.events import Event, Joined, Operation
 from p2pkit.core.message import Codec, Settings
 
@@ -186,7 +186,9 @@ class Protocol:
     def neighbors(self) -> Iterable[Edge]:
         """Yield whom this node knows, for the picture and the oracles: its contacts."""
         for address in self.contacts:
-            number = self.choose_id(self.ctx.rng, address, self.config)
+            # Not the node's own generator: looking at a node must not change its run.
+            rng: Any = Late(address)
+            number = self.choose_id(rng, address, self.config)
             yield Edge("contact", Contact(number, address))
 
     def inspect(self) -> dict[str, Any]:

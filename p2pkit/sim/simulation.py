@@ -600,6 +600,12 @@ class SimContext:
 # Streams in virtual time: ordered, whole, and closed at both ends or at none.
 
 
+class Written(bytes):
+    """A write with its message, which a framing with state could not unwrap twice."""
+
+    payload: bytes
+
+
 class StreamEnd:
     """One node's end of a stream."""
 
@@ -866,7 +872,10 @@ class SimStreamContext(SimContext):
         if end is None:
             node.lose(to, data, "no stream")
             return
-        data, other = end.framing.wrap(data), end.other
+        payload, data, other = data, end.framing.wrap(data), end.other
+        if data is not payload and end.framing is not node.framing:
+            data = Written(data)
+            data.payload = payload
         other.unread_bytes += len(data)
         delay_s = self._faults.fixed_delay_s
         if delay_s is None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from p2pkit.cluster.live.flying import in_flight, payloads
+from p2pkit.cluster.live.flying import in_flight
 from p2pkit.core import Contact, Counters, format_address, short
 from p2pkit.observe.frames import Fields, Mark, fields_of
 from p2pkit.view.desk import Desk
@@ -141,9 +141,6 @@ def _named(value: Any, names: Any) -> str:
 
 def flights(desk: Desk) -> list[dict[str, Any]]:
     """Return the messages in flight in virtual time, each with its content."""
-    with desk.run.carrier.turns:
-        flying = in_flight(desk.run)[:MAX_FLIGHTS]
-        data = payloads(flying)
     return [
         {
             "id": one.entry[1],
@@ -151,7 +148,7 @@ def flights(desk: Desk) -> list[dict[str, Any]]:
             "target": one.target,
             "arrives_s": one.arrives_s,
             "is_stream": one.stream is not None,
-            **content(desk, payload, len(payload)),
+            **content(desk, one.payload, len(one.payload)),
         }
-        for one, payload in zip(flying, data, strict=True)
+        for one in in_flight(desk.run)[:MAX_FLIGHTS]
     ]

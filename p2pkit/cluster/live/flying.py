@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import copy
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from p2pkit.core import ClusterError, P2PError
 from p2pkit.faults.link import FIRST_RESEND_S
-from p2pkit.sim.simulation import Entry, StreamEnd
+from p2pkit.sim.simulation import Entry, StreamEnd, Written
 
 if TYPE_CHECKING:
     from p2pkit.cluster.run import Run
@@ -29,6 +28,17 @@ class Flying(NamedTuple):
         to = self.entry[2]
         return to if isinstance(to, StreamEnd) else None
 
+    @property
+    def payload(self) -> bytes:
+        """The message without the framing of its stream."""
+        if isinstance(self.data, Written):
+            return self.data.payload
+        end = self.stream
+        if end is not None and end.framing is end.node.framing:  # it has no state
+            with suppress(P2PError):  # then shown as bytes that do not decode
+                return bytes([*end.framing.split(bytearray(self.data)), self.data][0])
+        return self.data
+
 
 def in_flight(run: Run) -> list[Flying]:
     """Return the messages in flight, in order of arrival."""
@@ -41,7 +51,7 @@ def in_flight(run: Run) -> list[Flying]:
                 ends = to.other.node.name, to.node.name
             else:
                 ends = name_of(sender), name_of(to)
-            found.append(Flying(*ends, data or b"", arrives_s, entry))
+            found.append(Flying(*ends, data, arrives_s, entry))
     return found
 
 
@@ -54,26 +64,6 @@ def wait_for_send(run: Run, limit_s: float) -> None:
         while scheduler.now_s < until_s and not scheduler.deliveries():
             span_s = min(scheduler.next_s, until_s) - scheduler.now_s
             simulation.advance(max(span_s, 0.0))
-
-
-def payloads(flights: list[Flying]) -> list[bytes]:
-    """Return each message without the framing of its stream; hold the carrier's turn.
-
-    `flights` are the first of `in_flight`. The streams themselves are not changed.
-    """
-    readers: dict[StreamEnd, tuple[Any, bytearray]] = {}
-    found = []
-    for one in flights:
-        parts = []
-        if (end := one.stream) is not None:
-            if end not in readers:
-                readers[end] = copy.deepcopy(end.framing), bytearray(end.inbox)
-            framing, inbox = readers[end]
-            inbox += one.data
-            with suppress(P2PError):  # shown as bytes that do not decode
-                parts = list(framing.split(inbox))
-        found.append(bytes(parts[0]) if parts else one.data)
-    return found
 
 
 def drop(run: Run, source: str, target: str, skip: int) -> None:

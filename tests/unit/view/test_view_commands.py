@@ -7,6 +7,7 @@ import pytest
 
 from p2pkit import Cluster
 from p2pkit.cluster.live.flying import in_flight
+from p2pkit.cluster.scenes import start_scene
 from p2pkit.core import LocalProtocolError
 from p2pkit.protocols import PROTOCOLS, Kademlia, Rumor
 from p2pkit.view import commands, panels
@@ -105,19 +106,24 @@ def test_a_broadcast_is_played_when_it_has_stopped_spreading():
         assert len(do.session.hello()["play"]["hops"]) == 7
 
 
-@pytest.mark.parametrize("name", ["gnutella", "bitcoin", "serf"])
-def test_messages_in_flight_are_decoded_on_streams_too_and_left_alone(name):
-    with Cluster(PROTOCOLS[name], 3, carrier="virtual", seed=7) as cluster:
-        do, labels = Hands(cluster), set()
-        cluster.kill(2)
-        cluster.at(0.1, "restart", 2)
-        for _ in range(12):
+@pytest.mark.parametrize("name", PROTOCOLS)
+def test_every_scene_is_stepped_read_rewound_and_copied(name):
+    with start_scene(name, 6, carrier="virtual") as cluster:
+        do, flights = Hands(cluster), []
+        do.wait(2)
+        at_s, expected = cluster.now(), state(cluster)
+        for _ in range(8):
             do("step")
-            labels |= {one["label"] for one in do.about["flights"]}
+            flights += do.about["flights"]
+        for one in do.about["flights"][:1]:
+            do("drop", id=one["id"])
+        do("details", node="n01")
 
-        assert labels
-        assert labels <= set(cluster.counters.sent)
+        assert flights
+        assert [one for one in flights if "note" in one] == []  # all decode
         assert state(run_cell(do("python")["value"])) == state(cluster)
+        do("rewind", at_s=at_s)
+        assert state(cluster) == expected
 
 
 def test_the_panel_of_a_node_has_tables_with_names(do, cluster):
