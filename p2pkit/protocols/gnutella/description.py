@@ -55,6 +55,17 @@ def _search(stage: Stage) -> Script:
     return _found(node, word, hits)
 
 
+def _fix_roles_and_share(stage: Stage) -> Script:
+    """Keep the elected roles: a node that changes its role drops its open queries."""
+    yield [one.apply(_keep_role) for one in stage.alive]
+    yield from share_songs(stage.alive)
+
+
+def _keep_role(node: Supernodes) -> None:
+    # Not `take_role`, which closes every link.
+    node.election.mode = "ultrapeer" if node.election.is_ultrapeer else "leaf"
+
+
 def _tables(node: Gnutella) -> Iterator[Table]:
     links = (
         (
@@ -104,7 +115,10 @@ DESCRIPTIONS = {
         ),
         actions=(dynamic_query, share),
         scene=replace(
-            _SCENE, period_s=0.5, options={"max_leaves": 10, "ultrapeers_per_leaf": 2}
+            _SCENE,
+            setup=_fix_roles_and_share,
+            period_s=0.5,
+            options={"max_leaves": 10, "ultrapeers_per_leaf": 2},
         ),
         colors=("Query", "QueryHit", "RoutePatch"),
     ),
