@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import inspect
 import json
+import math
 import shlex
 import signal
 import threading
+import time
 import webbrowser
 from collections import Counter
 from collections.abc import Mapping
@@ -27,6 +29,9 @@ EXAMPLES = ("put", "film", "publish", "refresh", "broadcast", "list_members", "s
 
 TELLING = frozenset({"put", "film", "publish", "broadcast"})
 """Of these, what is heard by others only while the guest stays."""
+
+SIGNAL_CHECK_S = 0.2
+"""Maximum seconds between a signal and the end of the demo's wait."""
 
 STAY_S = 3
 """Seconds in which a guest's news is on its way: some rounds of any protocol here."""
@@ -50,7 +55,10 @@ def run_demo(
         view = scenes.open(virtual=virtual)
         if browser and view.url and has_screen():
             webbrowser.open(view.url)
-        ended.wait(seconds)
+        until_s = time.monotonic() + (math.inf if seconds is None else seconds)
+        while not ended.is_set() and (left_s := until_s - time.monotonic()) > 0:
+            # A signal that another thread receives is handled only when this one wakes.
+            ended.wait(min(left_s, SIGNAL_CHECK_S))
     finally:
         scenes.close()
     if seconds is not None:
@@ -81,7 +89,7 @@ class Scenes:
         except BaseException:
             cluster.close()
             raise
-        view.attach(cluster)
+        _show(view, cluster)
         names = {name: name for name in sorted(self._typed, key=str.lower)}
         view.offer(names, self._first, self._switch)
         _announce(cluster, self._first, self._typed[self._first], view.url)
@@ -103,7 +111,7 @@ class Scenes:
             ending = new = self._start(name, virtual)
             try:
                 old = view.cluster
-                view.attach(new)
+                _show(view, new)
                 ending = old
             finally:
                 self._end(ending)
@@ -116,6 +124,11 @@ class Scenes:
     def _end(self, cluster: Cluster) -> None:
         self.counts.update(director(cluster).counts)
         cluster.close()
+
+
+def _show(view: LiveView, cluster: Cluster) -> None:
+    view.attach(cluster)
+    view.kinds = list(director(cluster).description.scene.edges) or None
 
 
 def _announce(cluster: Cluster, name: str, typed: str, url: str | None) -> None:

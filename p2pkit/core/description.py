@@ -193,6 +193,7 @@ class Scene:
     latency_s: float = 0.0  # of every link, so that hops can be seen one after another
     nodes: int = 32  # unless the user asks for another number
     min_nodes: int = 2
+    edges: Sequence[str] = ()  # the kinds of edges shown at first; all if empty
     # Keyword arguments of `Cluster`, such as settings; or a function of the node count
     options: Mapping[str, Any] | Callable[[int], Mapping[str, Any]] = field(
         default_factory=dict

@@ -42,7 +42,9 @@ DESCRIPTIONS = {
             "Kill a neighbor of the selected node: a passive peer becomes active.",
         ),
         actions=(broadcast,),
-        scene=Scene(at_random(broadcast), latency_s=0.1, options=SMALL_VIEWS),
+        scene=Scene(
+            at_random(broadcast), latency_s=0.1, edges=("active",), options=SMALL_VIEWS
+        ),
         tables=views,
         colors=("Flooded", "Neighbor", "Shuffle", "Disconnect"),
     )

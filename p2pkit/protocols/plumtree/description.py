@@ -34,11 +34,13 @@ DESCRIPTIONS = {
         summary="Payloads travel along a spanning tree of eager links; lazy links "
         "carry only message ids and repair the tree when a branch fails.",
         hints=(
-            "Broadcast a message: each node receives the payload once.",
+            "Broadcast a message: IHave crosses the lazy links, which are not drawn.",
             "Kill an inner node of the tree and watch for Graft messages.",
         ),
         actions=(broadcast,),
-        scene=Scene(at_random(broadcast), latency_s=0.1, options=SMALL_VIEWS),
+        scene=Scene(
+            at_random(broadcast), latency_s=0.1, edges=("eager",), options=SMALL_VIEWS
+        ),
         tables=_tables,
         colors=("Gossip", "IHave", "Graft", "Prune"),
         layout="force",

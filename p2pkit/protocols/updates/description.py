@@ -81,6 +81,7 @@ DESCRIPTIONS = {
         scene=Scene(
             lambda stage: release(stage[0], "app.whl"),
             latency_s=0.1,
+            edges=("active",),
             concurrency=1,
             nodes=12,
             options={**SMALL_VIEWS, "key": public_key(SECRET).hex(), "follow": True},
