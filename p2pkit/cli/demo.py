@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import inspect
 import json
-import math
 import shlex
 import signal
 import threading
-import time
 import webbrowser
 from collections import Counter
 from collections.abc import Mapping
@@ -55,14 +53,26 @@ def run_demo(
         view = scenes.open(virtual=virtual)
         if browser and view.url and has_screen():
             webbrowser.open(view.url)
-        until_s = time.monotonic() + (math.inf if seconds is None else seconds)
-        while not ended.is_set() and (left_s := until_s - time.monotonic()) > 0:
-            # A signal that another thread receives is handled only when this one wakes.
-            ended.wait(min(left_s, SIGNAL_CHECK_S))
+        _wait(ended, seconds)
     finally:
         scenes.close()
     if seconds is not None:
         say(json.dumps({"event": "done", **scenes.counts}))
+
+
+def _wait(ended: threading.Event, seconds: float | None) -> None:
+    """Wait for `ended`, or `seconds` if given.
+
+    A signal that another thread receives is handled only when this one wakes.
+    """
+    timer = threading.Timer(seconds or 0, ended.set)
+    if seconds is not None:
+        timer.start()
+    try:
+        while not ended.wait(SIGNAL_CHECK_S):
+            pass
+    finally:
+        timer.cancel()
 
 
 class Scenes:

@@ -76,9 +76,13 @@ def at_random(action: Callable[[Actor, str], Script]) -> Callable[[Stage], Scrip
 # File sharing: every node shares one song, and searches ask for that of another node.
 
 
+SONGS = 8
+"""Different songs; each has several copies, since a search may miss a rare one."""
+
+
 def song_of(node: Actor) -> str:
     """Return the word in the name of the file that a node shares in a scene."""
-    return WORDS[node.index % len(WORDS)]
+    return WORDS[node.index % SONGS]
 
 
 def share(node: Actor, name: str = "my song.mp3") -> Script:

@@ -17,6 +17,7 @@ def failures(directed):
     return [one.text for one in directed.outcomes if not one.ok]
 
 
+@pytest.mark.timeout(240)
 @pytest.mark.parametrize("seed", [7, large(1), large(2), large(3)])
 @pytest.mark.parametrize("name", PROTOCOLS)
 def test_a_scene_works_at_once_keeps_working_and_takes_every_action(name, seed):
