@@ -23,6 +23,7 @@ from p2pkit.core.tables import FormatError, require_size, table_from
 WRAPPERS = ("topology", "body", "graph", "elements", "network")
 """Keys under which a document keeps the graph itself."""
 
+NODE_LISTS = ("nodes", "vertices", "hosts", "peers")
 EDGE_LISTS = ("edges", "links", "connections")
 
 
@@ -50,7 +51,8 @@ def edges_in_json(
         is_list = isinstance(edges, list) and (edges or "nodes" in value)
         if is_list and all(isinstance(one, list | dict) for one in value[key]):
             found = _of_list(value[key], form or "edges", columns)
-            return _with_nodes(value["nodes"], found) if "nodes" in value else found
+            nodes = [value[one] for one in NODE_LISTS if one in value]
+            return _with_nodes(nodes[0], found) if nodes else found
     for key in WRAPPERS:
         inner = value.get(key)
         first = inner[0] if inner and isinstance(inner, list) else inner
@@ -91,7 +93,18 @@ def _of_list(items: list[Any], form: str | None, columns: Columns | None) -> Edg
         if form is None and set(map(len, rows)) == {2} and not is_same:
             raise FormatError(f"the pairs may be edges or neighbors by index; {FORMS}")
         return found
-    has_titles = bool(rows) and ends_in(list(map(str, rows[0])))
+    first = [str(one) for row in rows[:1] for one in row]
+    is_apart = {str(one) for row in rows[1:] for one in row}.isdisjoint(first)
+    if (
+        not (form or columns or ends_in(first))
+        and len(rows) > 2
+        and is_apart
+        and "".join(first).isalpha()
+    ):
+        raise FormatError(
+            f"{first} may be titles or an edge: delete it, or else {FORMS}"
+        )
+    has_titles = ends_in(first) or any(isinstance(one, str) for one in columns or ())
     return edges_in_table(
         table_from(rows), form, columns, None if has_titles else False
     )
@@ -139,6 +152,10 @@ def _of_neighbors(lists: Mapping[Any, Any], *, is_stated: bool) -> Edges:
                 f"the key {brief(name)} holds {brief(others)}, which is not a list of "
                 'neighbors: give {"node": [neighbors]}, or "nodes" and "edges"'
             )
+        if isinstance(others, dict):  # weights, as in a matrix
+            others = [key for key, weight in others.items() if weight != 0]
+        elif not is_stated and len(set(map(_id, others))) < len(others):
+            raise FormatError(f"the neighbors of {brief(name)} repeat; {FORMS}")
         pairs += [(str(name), str(_id(other))) for other in others]
     names = list(map(str, lists))
     if not is_stated and pairs and {b for _, b in pairs}.isdisjoint(names):
@@ -151,7 +168,10 @@ def _of_neighbors(lists: Mapping[Any, Any], *, is_stated: bool) -> Edges:
 
 def _with_nodes(nodes: Any, found: Edges) -> Edges:
     """Add the declared nodes, and name all nodes by their labels if those differ."""
-    if isinstance(nodes, Mapping):
+    if isinstance(nodes, int):
+        require_size(nodes, 0)
+        nodes = range(nodes)
+    elif isinstance(nodes, Mapping):
         nodes = [
             {"id": key} | (x if isinstance(x, dict) else {}) for key, x in nodes.items()
         ]

@@ -49,6 +49,10 @@ NODE = frozenset(
 NEIGHBORS = frozenset(
     {"neighbor", "neighbors", "neighbour", "neighbours", "peers", "adjacent", "targets"}
 )
+WEIGHTS = frozenset(
+    {"weight", "w", "cost", "latency", "delay", "rtt", "ms", "bandwidth", "distance"}
+)
+FLAGS = frozenset({"connected", "linked", "adjacent", "exists"})
 MISSING = frozenset({"", "-", "?", "NA", "N/A", "n/a", "#N/A", "<NA>", "\\N"})
 MISSING |= {"nan", "NaN", "null", "NULL", "None", "#REF!", "#DIV/0!", "#VALUE!"}
 
@@ -100,7 +104,9 @@ def edges_in_text(
         nodes = range(1, min(int(size.cell(0)), MAX_ROWS) + 1)
         ends = _pairs([row for row in entries if number_in(row.cell(2)) != 0], 0, 1)
         return edges_of("Matrix Market", ends, map(str, nodes))
-    if table.rows and all(re.search(r":(\s|$)", row.cells[0]) for row in table.rows):
+    if table.rows and all(
+        re.search(r"[^:]:(\s|$)", row.cells[0]) for row in table.rows
+    ):
         heads = (re.split(r":(?:\s|$)", row.cells[0], maxsplit=1) for row in table.rows)
         lists = [
             Row(
@@ -114,6 +120,19 @@ def edges_in_text(
                 "nested YAML is not read: keep only the 'node: ...' lines"
             )
         return _adjacency(lists)
+    if rule := re.search(r"(?m)^#\s*$", text):
+        line = text.count("\n", 0, rule.start()) + 1
+        above = [row for row in table.rows if row.line < line]
+        below = _values(table.rows[len(above) :], 0, 1)
+        if (
+            below
+            and below <= _values(above, 0)
+            and len(_values(above, 0)) == len(above)
+        ):
+            raise FormatError(
+                f"the lines above line {line} seem to declare nodes, as in TGF: delete "
+                "them, or else that line"
+            )
     return edges_in_table(table, form, columns, header)
 
 
@@ -159,6 +178,12 @@ def edges_in_table(
     pairs = _pairs(rows, a, b)
     if not is_stated:
         _require_names(rows, pairs)
+        for column, title in enumerate(titles[:MAX_COLUMNS]):
+            values = set(map(str.lower, _values(rows, column)))
+            if title.lower() in FLAGS and values & {"0", "false", "no"}:
+                raise FormatError(
+                    f"the column {title!r} denies some edges: delete those"
+                )
     named = f"{titles[a]!r} and {titles[b]!r}" if len(titles) > max(a, b) else ""
     return edges_of(f"edge list in columns {named or f'{a} and {b}'}", pairs)
 
@@ -313,18 +338,20 @@ def _unnamed_ends(titles: Sequence[str], rows: Sequence[Row]) -> tuple[int, int]
     is_linked, is_unique = not first.isdisjoint(second), len(first) == len(rows) > 1
     is_alike = set(map(_shape, first)) == set(map(_shape, second))
     is_named = not _are_numbers(first | second)
-    if not extra or (len(extra) == 1 and len(rows) > 2 and _are_numbers(extra)):
+    is_even = all(len(row.cells) == width for row in rows)
+    is_constant = is_even and len(extra) == 1 and len(rows) > 2
+    if not extra or (is_constant and _are_numbers(extra)):
         is_certain = is_linked or is_alike or not (titles or is_unique)
         is_certain &= is_linked or not titles or len(rows) < 2 or not is_unique
     elif _are_numbers(extra) and (is_named or not all(map(str.isdecimal, third))):
         is_certain = is_linked or is_alike
     else:
         # Further columns could hold nodes: neighbors, or the ends after an index.
-        is_even = all(len(row.cells) == width for row in rows)
         is_apart = extra.isdisjoint(first | second)
         repeats = any(len(set(row.cells)) < len(row.cells) for row in rows)
         if titles:
-            is_certain = is_linked and len(second & third) < len(first & second)
+            is_weight = WEIGHTS.intersection(words_of("".join(titles[a + 2 : a + 3])))
+            is_certain = is_linked and (bool(is_weight) or second.isdisjoint(third))
         elif is_named:
             is_certain = is_linked and is_apart and not is_unique
         else:
@@ -378,7 +405,7 @@ def _require_names(rows: Sequence[Row], pairs: Sequence[tuple[str, str]]) -> Non
                 continue
             elif re.fullmatch(r"-?\d*[.,]\d+([eE][-+]?\d+)?|\d+(\s\d{3})+", name):
                 what = "a measurement"
-            elif len(parts := _split(name)) > 1 and names.issuperset(parts):
+            elif _is_list(name, names):
                 what = "a list of nodes"
             elif " #" in name and name.partition(" #")[0].strip() in names:
                 what = "a name and a comment"
@@ -389,7 +416,8 @@ def _require_names(rows: Sequence[Row], pairs: Sequence[tuple[str, str]]) -> Non
         others = pairs[1:] if at == 0 else pairs[:-1]
         rest = {name for pair in others for name in pair}
         is_total = pairs[at][0].lower() in ("total", "sum") and pairs[at][0] not in rest
-        is_odd = "word" in map(_shape, pairs[at]) and "word" not in map(_shape, rest)
+        shapes = set(map(_shape, rest))
+        is_odd = len(shapes) == 1 and not shapes.issuperset(map(_shape, pairs[at]))
         is_text = not _are_numbers(rows[at].cells[2:] or "0") and all(
             row.cells[2:] and _are_numbers(row.cells[2:]) for row in rows[1:-1]
         )
@@ -398,6 +426,13 @@ def _require_names(rows: Sequence[Row], pairs: Sequence[tuple[str, str]]) -> Non
                 f"{rows[at]} does not look like the other edges: delete it, or pass "
                 'format="edges" to read_topology to keep it'
             )
+
+
+def _is_list(name: str, names: set[str]) -> bool:
+    parts = _split(name)
+    if re.search(r"^\[['\"\d].*\]$|[;|]|,\S", name) and not names.isdisjoint(parts):
+        return True
+    return len(parts) > 1 and names.issuperset(parts)
 
 
 # Adjacency lists: a node, then its neighbors.
@@ -457,11 +492,10 @@ def _matrix(rows: Sequence[Row], *, is_stated: bool) -> Edges | None:
     size = len(rows)
     is_labeled = size > 2 and side[1:] in (top, top[1:])
     is_labeled &= any(len(row.cells) > 1 for row in rows[1:])
-    has_corner = (
-        len(top) == size and top[0].isdecimal()
-    )  # or is that a list's first row?
+    if top[0].isdecimal():  # numbered labels count only above rows that are wider
+        is_labeled &= all(len(row.cells) == len(top) + 1 for row in rows[1:])
     readings = (
-        (is_labeled and not has_corner, side[1:], rows[1:], 1),
+        (is_labeled, side[1:], rows[1:], 1),
         (width == size, tuple(map(str, range(size))), rows, 0),
         (width == size - 1 and _are_labels(top), top, rows[1:], 0),
         (width == size + 1 and _are_labels(side), side, rows, 1),

@@ -99,6 +99,7 @@ class Table(NamedTuple):
     rows: list[Row]
     comment: tuple[str, ...] = ()
     separator: str = ""
+    remarks: tuple[str, ...] = ()  # the words of all comments above the rows
 
 
 COMMENT = re.compile(r"\s*(%|//|#(?![A-Z/0]+[!?]|N/A))")
@@ -150,7 +151,8 @@ def table_of(text: str) -> Table:
     firsts = (next(at for at, cell in enumerate(x.cells) if cell) for x in rows)
     if empty := min(firsts, default=0):  # columns left of the table
         rows = [Row(row.line, row.cells[empty:]) for row in rows]
-    return Table(rows, above[-1] if above else (), separator)
+    remarks = tuple(words_of(" ".join(cell for one in above for cell in one)))
+    return Table(rows, above[-1] if above else (), separator, remarks)
 
 
 def table_from(records: Iterable[Sequence[Any]]) -> Table:

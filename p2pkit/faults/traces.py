@@ -70,9 +70,12 @@ OUTAGE = _words("down downtime outage offline failure fail unavailable")
 UNITS_S = {
     word: seconds
     for seconds, words in (
-        (1e-9, "ns nanos nanoseconds"),
-        (1e-6, "us \u00b5s \u03bcs usec micros microseconds"),
-        (1e-3, "ms msec msecs millis millisecond milliseconds"),
+        (1e-9, "ns nsec nano nanos nanosec nanoseconds"),
+        (1e-6, "us \u00b5s \u03bcs usec micro micros microsec microseconds"),
+        (
+            1e-3,
+            "ms msec msecs milli millis millisec millisecs millisecond milliseconds",
+        ),
         (1.0, "s sec secs second seconds"),
         (60.0, "min mins minute minutes"),
         (3600.0, "h hr hrs hour hours"),
@@ -137,6 +140,13 @@ def sessions_in(
     clock = _Clock(titles, rows, roles, unit)
     if unit is None and clock.form == "seconds":
         _require_seconds(clock.cells, table.separator)
+        above = (" ".join(one.cells) for one in table.rows if one.line < rows[0].line)
+        remarks = " ".join((*table.remarks, *words_of(" ".join(above))))
+        for word in re.findall(r"\b(?:in|units?|times?) (?=(\w+))", remarks):
+            if UNITS_S.get(word, 1) != 1:
+                raise FormatError(
+                    f"a line above the data mentions {word!r}: pass unit= to read_churn"
+                )
     is_up = _states(titles, rows, roles["event"], online) if "event" in roles else None
     if is_up is not None and "time" in roles:
         found = _of_events(rows, roles["node"], clock.times_s["time"], is_up)
@@ -273,6 +283,8 @@ def _titled(titles: Sequence[str], rows: Sequence[Row], online: object) -> Roles
 
 def _untitled(rows: Sequence[Row]) -> Roles:
     event = _event_column(rows)
+    if event is None and rows[0].cells[0].lower() in TITLES["node"]:
+        raise FormatError(f"{rows[0]} is a header that names no times; {CHOOSE}")
     if event is None:
         return {"node": 0, "start": 1, "end": 2}
     others = [c for c in range(len(rows[0].cells)) if c != event]

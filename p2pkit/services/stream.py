@@ -142,10 +142,8 @@ class Camera:
             stated_s = min(MAX_SEGMENT_S, stated_s, 2 * max(duration_s, longest_s))
             self._target_s = max(1, int(max(stated_s, duration_s) + 0.5))
         elif int(duration_s + 0.5) > self._target_s:
-            trouble = Trouble(item.media.uri, "is longer than the target duration")
-            self._tell(
-                trouble, "players may stall; make key frames at a fixed interval"
-            )
+            late = Trouble(item.media.uri, "is longer than the target duration")
+            self._tell(late, "players may stall; make key frames at a fixed interval")
         self.relay.publish(
             init + data, duration_s, len(init), follows_gap, self._target_s
         )

@@ -128,6 +128,8 @@ def test_an_ambiguous_trace_needs_an_option(read, text, options):
         ("node,start,end\na,46085.416678,46085.416770", "spreadsheet's date"),
         ("time,node,event\n#DIV/0!,a,join\n2,a,leave", "'#DIV/0!' in line 2"),
         ("1 ann leave\n2 Ann join", "'ann' and 'Ann' may be the same node"),
+        ("# times in ms\n1000 a leave", "mentions 'ms'"),
+        ("node,0,1,2,3\na,1,1,0,1", "header that names no times"),
         ("node,outage_start,outage_end\na,1,2", "describes outages"),
         ("node,start_ms,duration\na,1000,2", "the duration has no unit"),
         ("node,start,end\na,5,2024-05-01", "mixes numbers .* and dates"),

@@ -3,6 +3,7 @@
 import gzip
 import json
 import random
+from itertools import permutations
 
 import networkx as nx
 import numpy as np
@@ -92,7 +93,9 @@ def test_the_same_graph_is_read_from_every_form(read, text):
     assert edges(graph) == edges(CLEAN)
 
 
-@pytest.mark.parametrize("name", ["Room #1", "New York", "a,b", "{x}", "O'Neil", "#x"])
+@pytest.mark.parametrize(
+    "name", ["Room #1", "New York", "Lee, Ann", "{x}", "O'Neil", "#x"]
+)
 def test_names_survive_as_csv_writers_quote_them(read, name):
     frame = pd.DataFrame([("hub", name), ("hub", "b")], columns=["source", "target"])
 
@@ -186,6 +189,13 @@ def test_numbered_nodes(read, text):
         ('a,b\nb,"a,c"\nc,b', "looks like a list of nodes"),
         ('source,target\na,"b\nb,c', "line 2 opens a quote"),
         ("source,target\na,#b\n#b,c", "line 3 may be a comment"),
+        ("No,A,B\n1,1,2\n2,2,3\n3,3,4\n4,1,4", "cannot tell how the columns"),
+        ("1 A\n2 B\n#\n1 2", "declare nodes"),
+        ("ann bob\nbob cid\n2 edges", "line 3 .* does not look like"),
+        ("source,target\na,b;c\nb,d", "looks like a list of nodes"),
+        ("source,target,connected\na,b,1\nb,c,0", "denies some edges"),
+        ('{"0": [0, 1, 0], "1": [1, 0, 1], "2": [0, 1, 0]}', "repeat"),
+        ('[["who", "whom"], ["a", "b"], ["b", "c"]]', "may be titles"),
         ("id,label\n1,ann\n2,bob", "cannot tell how the columns"),
         ("# nothing\n", "there is no edge"),
         ("graph G {\n  ann -- bob;\n}", "DOT is not read"),
@@ -205,6 +215,17 @@ def test_numbered_nodes(read, text):
 def test_errors_name_the_file_and_the_cause(read, content, cause):
     with pytest.raises(P2PError, match=f"cannot read .*graph as a topology: .*{cause}"):
         read(content)
+
+
+def test_no_small_list_of_numbered_edges_is_taken_for_something_else():
+    pairs = list(permutations(range(4), 2))
+    for links in (*permutations(pairs, 2), *permutations(pairs, 3)):
+        try:
+            found = read_links("\n".join(f"{a} {b}" for a, b in links))[1]
+        except ValueError as error:
+            assert "may count the nodes" in str(error)  # noqa: PT017
+        else:
+            assert edges(found) == edges(list(links)), links
 
 
 def test_a_huge_file_is_refused_without_being_read(tmp_path):
