@@ -71,6 +71,7 @@ nav:
   - Teaching:
       - Syllabus: syllabus.md
       - Releasing labs: teachers.md
+      - Learning platforms: platforms.md
       - Grading: grading.md
       - Writing a lab: writing_labs.md
   - How-to:
