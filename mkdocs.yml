@@ -74,6 +74,7 @@ nav:
       - Learning platforms: platforms.md
       - Grading: grading.md
       - Writing a lab: writing_labs.md
+      - Writing a lecture: writing_lectures.md
   - How-to:
       - The live view: views.md
       - Fault injection: faults.md
@@ -115,7 +116,7 @@ nav:
       - Changelog: changelog.md
   - Internals:
       - Architecture: architecture.md
-      - Processes: processes.md
+      - Notebooks and processes: processes.md
       - How captures work: captures.md
       - Contributing: contributing.md
       - Security: security.md
