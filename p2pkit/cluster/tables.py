@@ -7,7 +7,7 @@ from itertools import islice
 from typing import Any
 
 from p2pkit.core import Address, Contact, Id, format_address, short
-from p2pkit.core.description import Peer, Table
+from p2pkit.core.description import PanelTable, Peer
 from p2pkit.faults.nat import Internet
 from p2pkit.protocols.registry import tables_of
 
@@ -18,14 +18,14 @@ MAX_TEXT = 60
 """Maximum characters shown of one value."""
 
 
-def read_tables(node: Any) -> list[tuple[Table, int]]:
+def read_tables(node: Any) -> list[tuple[PanelTable, int]]:
     """Return a protocol object's tables, each with the number of rows left out."""
     return [_bounded(table) for table in tables_of(node)]
 
 
 def nat_tables(
     internet: Internet | None, address: Address, now_s: float
-) -> list[tuple[Table, int]]:
+) -> list[tuple[PanelTable, int]]:
     """Return the mappings of a node's NAT; on real sockets the kernel has them."""
     nat = internet and internet.nat_of(address)
     if not nat or not (mappings := nat.mappings(now_s)):
@@ -42,16 +42,18 @@ def nat_tables(
     )
     title = f"NAT table ({nat.home.kind}, {nat.home.outside})"
     columns = ("inside", "outside port", "open for", "expires in (s)")
-    return [_bounded(Table(title, columns, rows))]
+    return [_bounded(PanelTable(title, columns, rows))]
 
 
-def _bounded(table: Table) -> tuple[Table, int]:
+def _bounded(table: PanelTable) -> tuple[PanelTable, int]:
     rows = iter(table.rows)
     shown = [tuple(row) for row in islice(rows, MAX_ROWS)]
     return table._replace(rows=shown), sum(1 for _ in rows)
 
 
-def with_names(table: Table, more: int, names: Mapping[Any, str]) -> dict[str, Any]:
+def with_names(
+    table: PanelTable, more: int, names: Mapping[Any, str]
+) -> dict[str, Any]:
     """Return a table as plain data; `names` maps ids and addresses to node names."""
     rows = []
     for row in table.rows:

@@ -212,7 +212,7 @@ class Peer(NamedTuple):
     key: int | Address
 
 
-class Table(NamedTuple):
+class PanelTable(NamedTuple):
     """A table of the node panel.
 
     A cell is text, a number, a bool, bytes, None, a `Contact`, a `Peer`, or a list of
@@ -245,7 +245,7 @@ class Description:
     scene : Scene
         What ``p2pkit demo`` runs.
     tables : function, optional
-        Yields the `Table` objects of a protocol object; it runs in the node's process.
+        Yields the `PanelTable` objects of a node; it runs in the node's process.
         By default, one table of its neighbors.
     colors : sequence of str
         Names of the message types that deserve a color, most important first.
@@ -268,7 +268,7 @@ class Description:
     hints: Sequence[str] = ()
     actions: Sequence[Callable[..., Any] | str] | None = None
     scene: Scene = Scene()
-    tables: Callable[[Any], Iterable[Table]] | None = None
+    tables: Callable[[Any], Iterable[PanelTable]] | None = None
     colors: Sequence[str] = ()
     layout: str | None = None
     service: Any = None

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from p2pkit.core import Crashed, LocalProtocolError
 
 if TYPE_CHECKING:
-    from p2pkit.core.description import Description, Table
+    from p2pkit.core.description import Description, PanelTable
 
 GROUP = "p2pkit.protocols"
 """The entry-point group in which a package registers ``name = "module:Class"``."""
@@ -306,14 +306,14 @@ def for_codec(kind: type[Any], field: Literal["wire", "layers"]) -> Any:
     return None
 
 
-def tables_of(node: Any) -> Iterator[Table]:
+def tables_of(node: Any) -> Iterator[PanelTable]:
     """Yield the tables that a protocol object declares, or its neighbors and state."""
-    from p2pkit.core.description import Table
+    from p2pkit.core.description import PanelTable
 
     if tables := declared(type(node))[1].tables:
         yield from tables(node)
         return
     rows = ((edge.to, edge.kind) for edge in node.neighbors())
-    yield Table("Neighbors", ("node", "kind"), rows)
+    yield PanelTable("Neighbors", ("node", "kind"), rows)
     state = ((name, repr(value)) for name, value in node.inspect().items())
-    yield Table("State", ("attribute", "value"), state)
+    yield PanelTable("State", ("attribute", "value"), state)

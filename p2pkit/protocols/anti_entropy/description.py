@@ -8,9 +8,9 @@ from p2pkit.core.description import (
     WORDS,
     Actor,
     Description,
+    PanelTable,
     Scene,
     Script,
-    Table,
 )
 from p2pkit.protocols.anti_entropy.node import AntiEntropy
 from p2pkit.protocols.scripts import (
@@ -42,12 +42,12 @@ def _converge(node: Actor, key: str) -> Script:
     yield from agree(node.stage, key, lambda one: one.get(key.encode()))
 
 
-def _tables(node: AntiEntropy) -> Iterator[Table]:
+def _tables(node: AntiEntropy) -> Iterator[PanelTable]:
     rows = (
         (key, ["(deleted)" if one.value is None else one.value for one in versions])
         for key, versions in sorted(node.store.standing.items())
     )
-    yield Table("Replica", ("key", "value"), rows)
+    yield PanelTable("Replica", ("key", "value"), rows)
 
 
 DESCRIPTIONS = {

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from p2pkit.core.description import (
     Actor,
     Description,
+    PanelTable,
     Scene,
     Script,
-    Table,
 )
 from p2pkit.protocols.averaging.pairwise import PairwiseAveraging
 
@@ -30,8 +30,10 @@ def hold(node: Actor, value: float = 100.0) -> Script:
     return f"{node} now holds {value:g}; all estimate a mean near {estimates[0]:.1f}."
 
 
-def _tables(node: PairwiseAveraging) -> Iterator[Table]:
-    yield Table("Average", ("own value", "estimated mean"), [(node.own, node.value)])
+def _tables(node: PairwiseAveraging) -> Iterator[PanelTable]:
+    yield PanelTable(
+        "Average", ("own value", "estimated mean"), [(node.own, node.value)]
+    )
 
 
 DESCRIPTIONS = {

@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from p2pkit.core.description import (
     Actor,
     Description,
+    PanelTable,
     Peer,
     Scene,
     Script,
     Stage,
-    Table,
 )
 from p2pkit.protocols.bitcoin import COIN
 from p2pkit.protocols.bitcoin.encoding import to_hex
@@ -62,19 +62,19 @@ def _pay_or_mine(stage: Stage) -> Script:
     return (yield from pay(miner, coins=stage.rng.randrange(1, 20) / 100))
 
 
-def _tables(node: Bitcoin) -> Iterator[Table]:
-    yield Table("Wallet", ("balance (BTC)",), [(f"{node.balance() / COIN:.4f}",)])
+def _tables(node: Bitcoin) -> Iterator[PanelTable]:
+    yield PanelTable("Wallet", ("balance (BTC)",), [(f"{node.balance() / COIN:.4f}",)])
     waiting = node.mempool.waiting.items()
     rows = ((to_hex(txid)[:8], one.fee, one.rate) for txid, one in waiting)
-    yield Table("Mempool", ("transaction", "fee (sat)", "fee rate"), rows)
+    yield PanelTable("Mempool", ("transaction", "fee (sat)", "fee rate"), rows)
     chain = node.chain
     blocks = ((one.height, to_hex(one.hash)[-8:]) for one in reversed(chain.best[-6:]))
-    yield Table("Latest blocks", ("height", "hash ends in"), blocks)
+    yield PanelTable("Latest blocks", ("height", "hash ends in"), blocks)
     peers = (
         (Peer(one.address), "outbound" if one.is_called else "inbound")
         for one in node.peers.ready.values()
     )
-    yield Table("Peers", ("peer", "direction"), peers)
+    yield PanelTable("Peers", ("peer", "direction"), peers)
 
 
 DESCRIPTIONS = {

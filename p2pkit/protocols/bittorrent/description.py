@@ -18,11 +18,11 @@ from p2pkit.core.description import (
     WORDS,
     Actor,
     Description,
+    PanelTable,
     Peer,
     Scene,
     Script,
     Stage,
-    Table,
 )
 from p2pkit.protocols.bittorrent import udp_tracker as udp
 from p2pkit.protocols.bittorrent.getting import PieceVerified
@@ -100,7 +100,7 @@ def _keep_downloading(stage: Stage) -> Script:
     return f"{len(dict(pieces))} leechers verified {len(pieces)} pieces{said}."
 
 
-def _tables(node: BitTorrent) -> Iterator[Table]:
+def _tables(node: BitTorrent) -> Iterator[PanelTable]:
     rows = (
         (
             Peer(one.address or one.stream),
@@ -110,7 +110,7 @@ def _tables(node: BitTorrent) -> Iterator[Table]:
         )
         for one in sorted(node.peers.values(), key=lambda one: one.am_choking)
     )
-    yield Table(
+    yield PanelTable(
         "Choke state", ("peer", "pieces", "upload to it", "download from it"), rows
     )
 
@@ -172,9 +172,9 @@ def _announce(stage: Stage) -> Script:
     return announce(node, stage.rng.choice(WORDS[:3]), node.index % 4 == 0)
 
 
-def _tracker_tables(node: Tracker) -> Iterator[Table]:
+def _tracker_tables(node: Tracker) -> Iterator[PanelTable]:
     rows = ((key, [Peer(one) for one in peers]) for key, peers in node.torrents.items())
-    yield Table("Swarms", ("infohash", "peers"), rows)
+    yield PanelTable("Swarms", ("infohash", "peers"), rows)
 
 
 _TRACKER = Description(

@@ -8,9 +8,9 @@ from typing import Literal
 from p2pkit.core.description import (
     Actor,
     Description,
+    PanelTable,
     Scene,
     Script,
-    Table,
     expect,
 )
 from p2pkit.protocols.boinc.node import Boinc
@@ -47,23 +47,23 @@ def become(node: Actor, behavior: Behavior = "lying") -> Script:
     return f"{node} is {behavior} from now on."
 
 
-def _tables(node: Boinc) -> Iterator[Table]:
+def _tables(node: Boinc) -> Iterator[PanelTable]:
     if node.project is None:
         it = node.inspect()
         row = (it["host"], it["kind"], it["task"], it["computed"])
-        yield Table("Volunteer", ("host", "behavior", "task", "computed"), [row])
+        yield PanelTable("Volunteer", ("host", "behavior", "task", "computed"), [row])
         return
     db = node.project.db
     hosts = (
         (one.name, one.confirmed, one.outvoted, one.credit, one.is_banned)
         for one in db.hosts.values()
     )
-    yield Table("Hosts", ("host", "valid", "invalid", "credit", "banned"), hosts)
+    yield PanelTable("Hosts", ("host", "valid", "invalid", "credit", "banned"), hosts)
     units = (
         (one.name, one.state, [task.state for task in one.tasks])
         for one in reversed(db.units.values())
     )
-    yield Table("Work units", ("unit", "state", "tasks"), units)
+    yield PanelTable("Work units", ("unit", "state", "tasks"), units)
 
 
 DESCRIPTIONS = {

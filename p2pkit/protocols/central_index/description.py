@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from p2pkit.core.description import (
     Actor,
     Description,
+    PanelTable,
     Peer,
     Scene,
     Script,
     Stage,
-    Table,
     expect,
 )
 from p2pkit.protocols.central_index.node import CentralIndex
@@ -46,16 +46,16 @@ def _download(stage: Stage) -> Script:
     return (yield from download(node, song_of(owner)))
 
 
-def _tables(node: CentralIndex) -> Iterator[Table]:
+def _tables(node: CentralIndex) -> Iterator[PanelTable]:
     if node.index is not None:
         listed = node.index.catalog.peers.values()
         rows = ((Peer(one.address), list(one.files)) for one in listed)
-        yield Table("Index", ("peer", "files"), rows)
+        yield PanelTable("Index", ("peer", "files"), rows)
         return
     index = node.membership.index
-    yield Table("Index server", ("node",), [(Peer(index),)] if index else [])
+    yield PanelTable("Index server", ("node",), [(Peer(index),)] if index else [])
     files = ((name, len(data)) for name, data in node.shelf.files.items())
-    yield Table("Shared files", ("name", "bytes"), files)
+    yield PanelTable("Shared files", ("name", "bytes"), files)
 
 
 DESCRIPTIONS = {

@@ -11,9 +11,9 @@ from p2pkit.core import Id, short
 from p2pkit.core.description import (
     Actor,
     Description,
+    PanelTable,
     Scene,
     Script,
-    Table,
 )
 from p2pkit.protocols.chord.member import Chord, Saved
 from p2pkit.protocols.recovery import Rewrite
@@ -40,7 +40,7 @@ def get(node: Actor, value: str = "hello") -> Script:
     return f"{node} found {'no value' if found is None else repr(value)}."
 
 
-def _tables(node: Chord) -> Iterator[Table]:
+def _tables(node: Chord) -> Iterator[PanelTable]:
     bits = node.config.id_bits
     for position in node.positions:
         at = f" at {short(position.me.id, bits)}" if len(node.positions) > 1 else ""
@@ -48,16 +48,16 @@ def _tables(node: Chord) -> Iterator[Table]:
             ("predecessor", position.predecessor),
             ("successors", list(position.successors)),
         ]
-        yield Table(f"Ring{at}", ("link", "nodes"), ring)
+        yield PanelTable(f"Ring{at}", ("link", "nodes"), ring)
         rows = []
         for to, run in groupby(enumerate(position.fingers.entries), lambda one: one[1]):
             first, *rest = (index for index, _ in run)
             start = short((position.me.id + 2**first) % 2**bits, bits)
             rows.append((f"{first} to {rest[-1]}" if rest else first, start, to))
-        yield Table(f"Finger table{at}", ("finger i", "id + 2^i", "node"), rows)
+        yield PanelTable(f"Finger table{at}", ("finger i", "id + 2^i", "node"), rows)
         items = position.storage.items.items()
         held = [(short(key, bits), item.value) for key, item in items]
-        yield Table(f"Stored values{at}", ("key", "value"), held)
+        yield PanelTable(f"Stored values{at}", ("key", "value"), held)
 
 
 def _recover(disks: Sequence[bytes]) -> Iterator[Rewrite]:

@@ -10,10 +10,10 @@ from p2pkit.core.description import (
     WORDS,
     Actor,
     Description,
+    PanelTable,
     Scene,
     Script,
     Stage,
-    Table,
 )
 from p2pkit.protocols.anti_entropy.store import Disk
 from p2pkit.protocols.crdt.node import Crdt
@@ -56,10 +56,10 @@ def _update(stage: Stage) -> Script:
     return (yield from change(node, element) if stage.number % 2 else increment(node))
 
 
-def _tables(node: Crdt) -> Iterator[Table]:
+def _tables(node: Crdt) -> Iterator[PanelTable]:
     kinds = node.inspect().items()
     rows = ((name, kind, value) for kind, held in kinds for name, value in held.items())
-    yield Table("Replica", ("name", "type", "value"), rows)
+    yield PanelTable("Replica", ("name", "type", "value"), rows)
 
 
 def _recover(disks: Sequence[bytes]) -> Iterator[Rewrite]:

@@ -10,11 +10,11 @@ from p2pkit.core.description import (
     WORDS,
     Actor,
     Description,
+    PanelTable,
     Peer,
     Scene,
     Script,
     Stage,
-    Table,
     expect,
 )
 from p2pkit.protocols.dynamo.node import Dynamo, Saved
@@ -45,15 +45,15 @@ def _write_then_read(stage: Stage) -> Script:
     return f"{writer} wrote {value!r} to {key} and {reader} read it."
 
 
-def _tables(node: Dynamo) -> Iterator[Table]:
+def _tables(node: Dynamo) -> Iterator[PanelTable]:
     rows = (
         (key, list(one.values()), sum(count for _, count in one.clock))
         for key, one in sorted(node.replica.data.items())
     )
-    yield Table("Replica", ("key", "siblings", "writes"), rows)
+    yield PanelTable("Replica", ("key", "siblings", "writes"), rows)
     hints = node.replica.hints.items()
     held = ((key, [Peer(one) for one in sorted(homes)]) for key, homes in hints)
-    yield Table("Hinted handoff", ("key", "held for"), held)
+    yield PanelTable("Hinted handoff", ("key", "held for"), held)
     yield members(node.members)
 
 

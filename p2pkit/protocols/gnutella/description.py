@@ -9,11 +9,11 @@ from typing import Any, Literal
 from p2pkit.core.description import (
     Actor,
     Description,
+    PanelTable,
     Peer,
     Scene,
     Script,
     Stage,
-    Table,
     expect,
 )
 from p2pkit.protocols.gnutella.servent import Gnutella
@@ -66,7 +66,7 @@ def _keep_role(node: Supernodes) -> None:
     node.election.mode = "ultrapeer" if node.election.is_ultrapeer else "leaf"
 
 
-def _tables(node: Gnutella) -> Iterator[Table]:
+def _tables(node: Gnutella) -> Iterator[PanelTable]:
     links = (
         (
             Peer(one.peer),
@@ -75,10 +75,10 @@ def _tables(node: Gnutella) -> Iterator[Table]:
         )
         for one in node.links.open()
     )
-    yield Table("Connections", ("peer", "role", "direction"), links)
+    yield PanelTable("Connections", ("peer", "role", "direction"), links)
     files = ((one.name, len(one.data)) for one in node.library.files.values())
-    yield Table("Shared files", ("name", "bytes"), files)
-    yield Table(
+    yield PanelTable("Shared files", ("name", "bytes"), files)
+    yield PanelTable(
         "Host cache", ("peers",), [([Peer(one) for one in node.hosts.known()],)]
     )
 

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 from p2pkit.core.description import (
     Description,
+    PanelTable,
     Peer,
     Scene,
-    Table,
 )
 from p2pkit.protocols.hyparview.node import HyParView
 from p2pkit.protocols.scripts import (
@@ -17,7 +17,7 @@ from p2pkit.protocols.scripts import (
 )
 
 
-def views(node: HyParView) -> Iterator[Table]:
+def views(node: HyParView) -> Iterator[PanelTable]:
     """Yield the active and the passive view."""
     rows = (
         (name, [Peer(one) for one in view])
@@ -26,7 +26,7 @@ def views(node: HyParView) -> Iterator[Table]:
             ("passive", node.views.passive),
         )
     )
-    yield Table("Views", ("view", "peers"), rows)
+    yield PanelTable("Views", ("view", "peers"), rows)
 
 
 SMALL_VIEWS = {"active": 4, "passive": 8}

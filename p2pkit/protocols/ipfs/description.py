@@ -10,11 +10,11 @@ from p2pkit.core import (
 from p2pkit.core.description import (
     Actor,
     Description,
+    PanelTable,
     Peer,
     Scene,
     Script,
     Stage,
-    Table,
     expect,
 )
 from p2pkit.protocols.ipfs.node import Ipfs
@@ -45,8 +45,8 @@ def _add_then_get(stage: Stage) -> Script:
     return f"{owner} added a folder and {reader} fetched it by its CID {cid[:12]}…"
 
 
-def _tables(node: Ipfs) -> Iterator[Table]:
-    yield Table(
+def _tables(node: Ipfs) -> Iterator[PanelTable]:
+    yield PanelTable(
         "Block store", ("blocks", "bytes"), [(len(node.blocks), node.blocks.size_bytes)]
     )
     peers = {name: Peer(one.listens_at) for name, one in node.host.peers.items()}
@@ -54,13 +54,13 @@ def _tables(node: Ipfs) -> Iterator[Table]:
         (str(cid), [peers[one] for one in search.holders if one in peers])
         for cid, search in node.wants.searches.items()
     )
-    yield Table("Want list", ("CID", "peers that have it"), wants)
+    yield PanelTable("Want list", ("CID", "peers that have it"), wants)
     rows = (
         (peers[name], len(one.due) + len(one.unmet))
         for name, one in node.ledgers.items()
         if name in peers
     )
-    yield Table("Bitswap ledgers", ("peer", "blocks it wants"), rows)
+    yield PanelTable("Bitswap ledgers", ("peer", "blocks it wants"), rows)
 
 
 DESCRIPTIONS = {

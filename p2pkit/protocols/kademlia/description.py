@@ -8,10 +8,10 @@ from p2pkit.core import Id, short
 from p2pkit.core.description import (
     Actor,
     Description,
+    PanelTable,
     Peer,
     Scene,
     Script,
-    Table,
 )
 from p2pkit.core.libraries import bdecode
 from p2pkit.protocols.kademlia.messages import Item, encode_value
@@ -41,7 +41,7 @@ def get(node: Actor, value: str = "hello") -> Script:
     return f"{node} found {what} under key {short(_key(value))}."
 
 
-def _tables(node: Kademlia) -> Iterator[Table]:
+def _tables(node: Kademlia) -> Iterator[PanelTable]:
     buckets = node.peers.table.buckets
     rows = (
         (
@@ -51,9 +51,9 @@ def _tables(node: Kademlia) -> Iterator[Table]:
         )
         for index, bucket in enumerate(buckets)
     )
-    yield Table("k-buckets", ("shared bits", "contacts", "replacements"), rows)
+    yield PanelTable("k-buckets", ("shared bits", "contacts", "replacements"), rows)
     items = ((Id(key), held.item.value) for key, held in node.storage.items.items())
-    yield Table("Stored values", ("key", "value"), items)
+    yield PanelTable("Stored values", ("key", "value"), items)
 
 
 def _recover(disks: Sequence[bytes]) -> Iterator[Rewrite]:

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from p2pkit.core.description import (
     Actor,
     Description,
+    PanelTable,
     Peer,
     Scene,
     Script,
-    Table,
     expect,
 )
 from p2pkit.protocols.peer_sampling.cyclon import Cyclon
@@ -23,9 +23,11 @@ def sample(node: Actor, count: int = 1) -> Script:
     return f"{node} sampled {', '.join(node.stage.name_of(one) for one in found)}."
 
 
-def _tables(node: Cyclon) -> Iterator[Table]:
+def _tables(node: Cyclon) -> Iterator[PanelTable]:
     entries = sorted(node.view.ages.items(), key=lambda entry: entry[1])
-    yield Table("Partial view", ("peer", "age"), ((Peer(a), age) for a, age in entries))
+    yield PanelTable(
+        "Partial view", ("peer", "age"), ((Peer(a), age) for a, age in entries)
+    )
 
 
 DESCRIPTIONS = {

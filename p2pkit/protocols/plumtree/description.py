@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 from p2pkit.core.description import (
     Description,
+    PanelTable,
     Peer,
     Scene,
-    Table,
 )
 from p2pkit.protocols.hyparview.description import SMALL_VIEWS, views
 from p2pkit.protocols.plumtree.node import Plumtree
@@ -18,13 +18,13 @@ from p2pkit.protocols.scripts import (
 )
 
 
-def _tables(node: Plumtree) -> Iterator[Table]:
+def _tables(node: Plumtree) -> Iterator[PanelTable]:
     rows = (
         (topic or "(all)", kind, [Peer(one) for one in peers])
         for topic, tree in node.spreading.by_topic.items()
         for kind, peers in (("eager", tree.eager), ("lazy", tree.lazy))
     )
-    yield Table("Broadcast tree", ("topic", "push", "peers"), rows)
+    yield PanelTable("Broadcast tree", ("topic", "push", "peers"), rows)
     yield from views(node)
 
 

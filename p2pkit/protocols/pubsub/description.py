@@ -8,11 +8,11 @@ from dataclasses import replace
 from p2pkit.core.description import (
     Actor,
     Description,
+    PanelTable,
     Peer,
     Scene,
     Script,
     Stage,
-    Table,
 )
 from p2pkit.protocols.pubsub.direct import Direct
 from p2pkit.protocols.pubsub.floodsub import Floodsub
@@ -62,19 +62,19 @@ def _subscribe_all(stage: Stage) -> Script:
     yield 1.5  # for the subscriptions to arrive, and one heartbeat of Gossipsub
 
 
-def _tables(node: PubSub) -> Iterator[Table]:
-    yield Table("Subscriptions", ("topic",), ((one,) for one in node.topics.ours))
+def _tables(node: PubSub) -> Iterator[PanelTable]:
+    yield PanelTable("Subscriptions", ("topic",), ((one,) for one in node.topics.ours))
     rows = ((Peer(peer), list(topics)) for peer, topics in node.topics.of.items())
-    yield Table("Neighbors", ("peer", "topics"), rows)
+    yield PanelTable("Neighbors", ("peer", "topics"), rows)
 
 
-def _mesh_tables(node: Gossipsub) -> Iterator[Table]:
+def _mesh_tables(node: Gossipsub) -> Iterator[PanelTable]:
     meshes = node.mesh.links.items()
     rows = ((topic, [Peer(one) for one in peers]) for topic, peers in meshes)
-    yield Table("Mesh", ("topic", "peers"), rows)
+    yield PanelTable("Mesh", ("topic", "peers"), rows)
     if node.config.scoring:
         scores = ((Peer(one), node.score(one)) for one in node.links)
-        yield Table("Peer scores", ("peer", "score"), scores)
+        yield PanelTable("Peer scores", ("peer", "score"), scores)
     yield from _tables(node)
 
 

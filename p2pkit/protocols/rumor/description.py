@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from p2pkit.core.description import (
     Actor,
     Description,
+    PanelTable,
     Scene,
     Script,
-    Table,
     expect,
 )
 from p2pkit.protocols.rumor.mongering import Rumor
@@ -33,10 +33,10 @@ def publish(node: Actor, text: str = "hello") -> Script:
     return f"{node} started {text!r}; it reached {sum(knows)} of {len(knows)} nodes."
 
 
-def _tables(node: Rumor) -> Iterator[Table]:
+def _tables(node: Rumor) -> Iterator[PanelTable]:
     rows = ((rumor, hot.count) for rumor, hot in node.hot.items())
-    yield Table("Hot rumors", ("rumor", "redundant contacts"), rows)
-    yield Table("Memory", ("rumors known",), [(len(node.memory),)])
+    yield PanelTable("Hot rumors", ("rumor", "redundant contacts"), rows)
+    yield PanelTable("Memory", ("rumors known",), [(len(node.memory),)])
 
 
 DESCRIPTIONS = {

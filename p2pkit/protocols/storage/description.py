@@ -10,10 +10,10 @@ from p2pkit.core import Id
 from p2pkit.core.description import (
     Actor,
     Description,
+    PanelTable,
     Peer,
     Scene,
     Script,
-    Table,
 )
 from p2pkit.protocols.recovery import Rewrite
 from p2pkit.protocols.scripts import (
@@ -32,17 +32,17 @@ def get(node: Actor, value: str = "hello") -> Script:
     return f"{node} {'found no value' if found is None else f'rebuilt {value!r}'}."
 
 
-def members(known: Members) -> Table:
+def members(known: Members) -> PanelTable:
     """Return the table of the ring's members that are up and down."""
     up = [Peer(one) for one in sorted(known.ring) if one in known.up]
     down = [Peer(one) for one in sorted(known.ring) if one not in known.up]
-    return Table("Members", ("state", "nodes"), [("up", up), ("down", down)])
+    return PanelTable("Members", ("state", "nodes"), [("up", up), ("down", down)])
 
 
-def _tables(node: Storage) -> Iterator[Table]:
+def _tables(node: Storage) -> Iterator[PanelTable]:
     held = node.disk.fragments.items()
     rows = ((key, one.index, len(one.data)) for key, one in held)
-    yield Table("Fragments", ("key", "fragment", "bytes"), rows)
+    yield PanelTable("Fragments", ("key", "fragment", "bytes"), rows)
     yield members(node.members)
 
 

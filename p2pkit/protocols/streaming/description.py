@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from p2pkit.core.description import (
     Actor,
     Description,
+    PanelTable,
     Peer,
     Scene,
     Script,
-    Table,
     expect,
 )
 from p2pkit.protocols.hyparview.description import views
@@ -44,10 +44,10 @@ def _is_source(node: Stream) -> bool:
     return bool(node.spreading.secret)
 
 
-def _tables(node: Stream) -> Iterator[Table]:
+def _tables(node: Stream) -> Iterator[PanelTable]:
     it = node.spreading.playback
     row = (it.needed, float(it.buffer_s), float(it.delay_s), it.stalls)
-    yield Table(
+    yield PanelTable(
         "Playback", ("next segment", "buffer (s)", "delay (s)", "stalls"), [row]
     )
     lately_s = node.ctx.now() - node.config.patience_s
@@ -55,7 +55,9 @@ def _tables(node: Stream) -> Iterator[Table]:
         (Peer(address), one.fed_s > lately_s, one.gave_s > lately_s)
         for address, one in node.spreading.peers.items()
     )
-    yield Table("Chunk exchange", ("peer", "we send to it", "it sends to us"), rows)
+    yield PanelTable(
+        "Chunk exchange", ("peer", "we send to it", "it sends to us"), rows
+    )
     yield from views(node)
 
 

@@ -9,10 +9,10 @@ from ipaddress import ip_address
 from p2pkit.core.description import (
     Actor,
     Description,
+    PanelTable,
     Scene,
     Script,
     Stage,
-    Table,
 )
 from p2pkit.protocols.scripts import (
     at_random,
@@ -79,13 +79,13 @@ def _probe_or_crash(stage: Stage) -> Script:
     return f"{victim} was killed; all members declared it dead within {took_s:.1f} s."
 
 
-def _tables(node: Swim) -> Iterator[Table]:
+def _tables(node: Swim) -> Iterator[PanelTable]:
     members = sorted(
         node.members,
         key=lambda x: (str(x.state) == "alive", ip_address(x.address[0]), x.address[1]),
     )
     rows = ((one.contact, str(one.state), one.incarnation) for one in members)
-    yield Table("Membership list", ("member", "state", "incarnation"), rows)
+    yield PanelTable("Membership list", ("member", "state", "incarnation"), rows)
 
 
 _SWIM = Description(

@@ -22,10 +22,10 @@ from p2pkit.core import (
 from p2pkit.core.description import (
     Actor,
     Description,
+    PanelTable,
     Peer,
     Scene,
     Script,
-    Table,
 )
 from p2pkit.protocols.registry import tables_of
 from p2pkit.protocols.scripts import star
@@ -40,22 +40,22 @@ def discover(node: Actor, server: Actor | None = None) -> Script:
     return f"{server} sees {node} at {format_address(found.outside)}."
 
 
-def _server_tables(node: Turn | Any) -> Iterator[Table]:
+def _server_tables(node: Turn | Any) -> Iterator[PanelTable]:
     rows = (
         (format_address(one.socket.address), list(one.permitted))
         for one in node.turn.allocations.values()
     )
-    yield Table("TURN allocations", ("relayed address", "permitted hosts"), rows)
+    yield PanelTable("TURN allocations", ("relayed address", "permitted hosts"), rows)
 
 
-def _layer_tables(node: Traversing) -> Iterator[Table]:
+def _layer_tables(node: Traversing) -> Iterator[PanelTable]:
     layer = node._layer
     rows = (
         (Peer(peer), "relayed" if path.is_relayed else "direct")
         for peer, path in layer.paths.known.items()
         if path.heard_s > -inf
     )
-    yield Table("Paths", ("peer", "path"), rows)
+    yield PanelTable("Paths", ("peer", "path"), rows)
     if layer.turn.allocations:
         yield from _server_tables(layer)
     yield from tables_of(layer.protocol)

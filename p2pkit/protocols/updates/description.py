@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from p2pkit.core.description import (
     Actor,
     Description,
+    PanelTable,
     Scene,
     Script,
-    Table,
     expect,
 )
 from p2pkit.core.libraries import public_key
@@ -53,7 +53,7 @@ def refresh(node: Actor) -> Script:
     return f"{node} knows of {', '.join(names) or 'no packages'}."
 
 
-def _tables(node: Updates) -> Iterator[Table]:
+def _tables(node: Updates) -> Iterator[PanelTable]:
     depot = node.spreading
     rows = (
         (
@@ -64,7 +64,7 @@ def _tables(node: Updates) -> Iterator[Table]:
         for name, one in depot.trust.files.items()
     )
     title = f"Packages of version {depot.trust.version}"
-    yield Table(title, ("name", "bytes", "blocks held"), rows)
+    yield PanelTable(title, ("name", "bytes", "blocks held"), rows)
     yield from views(node)
 
 

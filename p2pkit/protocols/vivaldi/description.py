@@ -9,11 +9,11 @@ from p2pkit.core.description import (
     Actor,
     Description,
     Latencies,
+    PanelTable,
     Peer,
     Scene,
     Script,
     Stage,
-    Table,
 )
 from p2pkit.protocols.vivaldi.node import Vivaldi
 
@@ -45,16 +45,16 @@ def _grid_s(a: int, b: int) -> float:
     return 0.02 * math.dist(divmod(a, 4), divmod(b, 4))
 
 
-def _tables(node: Vivaldi) -> Iterator[Table]:
+def _tables(node: Vivaldi) -> Iterator[PanelTable]:
     own = node.position.coordinate
     row = ([round(1000 * one, 1) for one in own.vector], 1000 * own.height_s, own.error)
-    yield Table("Coordinate", ("position (ms)", "height (ms)", "error"), [row])
+    yield PanelTable("Coordinate", ("position (ms)", "height (ms)", "error"), [row])
     rows = (
         (Peer(peer), 1000 * met.rtts_s[-1], 1000 * node.distance(peer))
         for peer, met in sorted(node.met.items())
         if met.rtts_s
     )
-    yield Table("Round trips", ("peer", "measured (ms)", "predicted (ms)"), rows)
+    yield PanelTable("Round trips", ("peer", "measured (ms)", "predicted (ms)"), rows)
 
 
 DESCRIPTIONS = {

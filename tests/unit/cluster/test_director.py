@@ -17,7 +17,7 @@ from p2pkit.core import (
     P2PError,
     Protocol,
 )
-from p2pkit.core.description import Actor, Description, Peer, Scene, Table, expect
+from p2pkit.core.description import Actor, Description, PanelTable, Peer, Scene, expect
 
 
 class Note(Message, frozen=True):
@@ -173,7 +173,9 @@ def test_too_few_nodes_for_a_scene_are_reported():
 
 def test_a_long_table_is_truncated_and_outsiders_keep_their_address():
     def tables(node):
-        yield Table("Long", ("peer",), [(Peer(("127.9.9.9", 9)),)] * (MAX_ROWS + 5))
+        yield PanelTable(
+            "Long", ("peer",), [(Peer(("127.9.9.9", 9)),)] * (MAX_ROWS + 5)
+        )
 
     with Cluster(described(tables=tables), 3, carrier="virtual", seed=1) as cluster:
         (table,) = director(cluster).tables(0)
