@@ -144,7 +144,7 @@ def demo(
         bool, typer.Option("--virtual", help="Use virtual time, which can be rewound.")
     ] = False,
 ) -> None:
-    """Watch a protocol at work on real processes, in the browser.
+    """Watch a protocol at work in the browser.
 
     With --seconds, the last line is JSON: the operations that completed and failed,
     and the nodes that crashed.
