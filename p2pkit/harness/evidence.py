@@ -34,7 +34,7 @@ from p2pkit.view.lamport import (
     RIGHT,
     WIDTH,
     Box,
-    Diagram,
+    Chart,
     Shape,
     SpaceTime,
     Words,
@@ -175,7 +175,7 @@ def _note(step: Step) -> str:
     return str(step).partition(": ")[2]
 
 
-def _calls(played: Played, diagram: Diagram, between: tuple[float, float]) -> str:
+def _calls(played: Played, diagram: Chart, between: tuple[float, float]) -> str:
     """Return a lane for each call, above the same time as the messages below."""
 
     def x_of(at_s: float) -> float:

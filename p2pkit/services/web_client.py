@@ -22,7 +22,7 @@ class Unusable(TransportError):
     """A server refuses, or may not be asked: trying again will not help soon."""
 
 
-class Reply(NamedTuple):
+class Response(NamedTuple):
     """The status and head of a reply, and the stream that its body comes on."""
 
     status: int
@@ -43,7 +43,7 @@ class Reply(NamedTuple):
             raise (Unusable if is_lasting else TransportError)(reason)
 
 
-async def get(url: str, node: NetNode, headers: str = "") -> Reply:
+async def get(url: str, node: NetNode, headers: str = "") -> Response:
     """Send a GET request from a node's address, and follow redirects."""
     for _ in range(MAX_REDIRECTS):
         scheme, place, path = parts(
@@ -61,7 +61,7 @@ async def get(url: str, node: NetNode, headers: str = "") -> Reply:
             )
             writer.write(f"GET {path} HTTP/1.0\r\n{headers_}\r\n".encode())
             head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1")
-            reply = Reply(int(head.split(None, 2)[1]), head, reader, writer)
+            reply = Response(int(head.split(None, 2)[1]), head, reader, writer)
         except (ValueError, IndexError, EOFError, asyncio.LimitOverrunError) as error:
             writer.close()
             reason = "the reply is not HTTP"

@@ -80,7 +80,7 @@ def space_time(
         first_s, last_s = between
         arrows = [one for one in arrows if first_s <= one.at_s <= last_s]
     let_go = seen - len(arrows) + getattr(what, "let_go", 0)
-    return SpaceTime(Diagram(arrows, nodes, limit, notes, let_go))
+    return SpaceTime(Chart(arrows, nodes, limit, notes, let_go))
 
 
 class SpaceTime:
@@ -88,12 +88,12 @@ class SpaceTime:
 
     Parameters
     ----------
-    diagram : Diagram
+    diagram : Chart
         What it shows: its `arrows`, `lanes`, `notes`, and `caption`, which says how
         much of what there was is drawn.
     """
 
-    def __init__(self, diagram: Diagram) -> None:
+    def __init__(self, diagram: Chart) -> None:
         self.diagram = diagram
 
     def text(self, number: int) -> str:
@@ -292,7 +292,7 @@ MOST_REASONS = 12
 FAULT = "#e8c9a0"
 
 
-class Diagram:
+class Chart:
     """A space-time diagram in pixels; the parameters are those of `space_time`.
 
     `arrows`: what is drawn. `lanes`: names of the nodes, from the top. `caption`: how

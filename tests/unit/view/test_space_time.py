@@ -15,7 +15,7 @@ from p2pkit.observe.frames import Flight, Note
 from p2pkit.view.lamport import (
     LANE,
     MOST_LANES,
-    Diagram,
+    Chart,
     SpaceTime,
     Words,
     nice_step,
@@ -209,7 +209,7 @@ def test_messages_of_one_instant_do_not_divide_by_zero():
 
 
 def test_the_notebook_gets_an_image():
-    shown = SpaceTime(Diagram([]))
+    shown = SpaceTime(Chart([]))
 
     assert shown._repr_html_().startswith('<img alt="0 messages, 0 nodes"')
 
