@@ -1,7 +1,7 @@
-"""Anti-entropy: two nodes compare what they hold, and one or both catch up.
+"""Anti-entropy: two nodes compare their data, and one or both catch up.
 
-``node`` is the protocol, ``store`` what a node holds, how it is summed up and which of
-two versions stands; ``messages`` is what they say, and what can be set.
+Read ``node`` for the protocol, then ``store`` for a node's data, its digest and the
+rule that picks between two versions. ``messages`` has the messages and settings.
 """
 
 from p2pkit.protocols.anti_entropy.messages import AntiEntropyConfig, Updated

@@ -1,7 +1,7 @@
-"""Averaging: every node learns the mean of all values, and nobody collects them.
+"""Gossip averaging: every node learns the mean of all values, with no coordinator.
 
-``pairwise`` averages two by two, ``pairing`` says who meets whom, and ``push_sum``
-sends halves on their way; ``messages`` is what they say, and what can be set.
+In ``pairwise`` two nodes replace their values by the mean. In ``push_sum`` a node sends
+half of its sum and weight to a peer. ``messages`` has the messages and settings.
 """
 
 from p2pkit.protocols.averaging.messages import PairwiseConfig, PushSumConfig

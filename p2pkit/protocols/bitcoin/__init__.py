@@ -1,14 +1,14 @@
-"""Bitcoin: strangers agree on one list of payments, by the work spent on it.
+"""Bitcoin: untrusting nodes agree on one ledger of payments by proof of work.
 
-Read in this order.
+Read in this order:
 
-The list: ``transaction.py``, ``merkle.py``, ``block.py``, ``work.py``.
-Who may spend: ``script.py``, ``wallet.py``.
-Which list counts: ``rules.py``, ``coins.py``, ``tree.py``, ``chain.py``.
-How it grows: ``mempool.py``, ``mining.py``.
-How it spreads: ``messages.py``, ``peers.py``, ``download.py``, ``upload.py``,
-``relay.py``, ``compact.py``, ``joining.py``; ``node.py`` puts all together.
-For looking up: ``config.py``, ``encoding.py``, ``handover.py``, ``wire.py``.
+- The blockchain: ``transaction``, ``merkle``, ``block``, ``work``.
+- Authorizing a payment: ``script``, ``wallet``.
+- Validation and choice of chain: ``rules``, ``coins``, ``tree``, ``chain``.
+- Adding blocks: ``mempool``, ``mining``.
+- Propagation: ``messages``, ``peers``, ``download``, ``upload``, ``relay``,
+  ``compact``, ``joining``. ``node`` combines all of these.
+- For reference: ``config``, ``encoding``, ``handover``, ``wire``.
 """
 
 from p2pkit.protocols.bitcoin.block import GENESIS, Block, Header

@@ -1,12 +1,16 @@
-"""BitTorrent: many peers share one file, and each brings bandwidth along.
+"""BitTorrent: a swarm shares one file, and every peer contributes bandwidth.
 
-Read in this order: ``metainfo.py`` (what is shared), ``messages.py`` (what is said),
-``pieces.py`` (who has what), ``picking.py`` (what to ask for next), ``choking.py``
-(whom to give to), ``getting.py``, ``giving.py`` and ``exchange.py`` (all of these put
-together), ``tracker.py`` and ``udp_tracker.py`` (who tells of others),
-``extensions.py`` (peers do so too, and know what a bare hash stands for),
-``hash_trees.py`` (how the second version of torrents hashes), ``encryption.py`` (for
-peers that insist on it), ``node.py`` (all of one peer).
+Read in this order:
+
+- ``metainfo``: the torrent file. ``messages``: the peer wire protocol.
+- ``pieces``: which peer has which piece. ``picking``: piece selection.
+- ``choking``: which peers to upload to.
+- ``getting``, ``giving``, ``exchange``: downloading, uploading, and both together.
+- ``tracker``, ``udp_tracker``: peer discovery.
+- ``extensions``: peer exchange, and fetching the metadata of an infohash.
+- ``hash_trees``: the Merkle trees of version 2 torrents.
+- ``encryption``: for peers that require it.
+- ``node``: a complete peer.
 """
 
 from p2pkit.protocols.bittorrent.exchange import Completed

@@ -1,8 +1,9 @@
-"""BOINC: strangers compute for a project, and some of them lie.
+"""BOINC: volunteer computing, where some volunteers return false results.
 
-Read in this order: ``replication.py`` (when to believe), ``scheduler.py`` (who gets
-what), ``validator.py``, ``volunteer.py``, ``machine.py``. Then the wire:
-``server.py``, ``rpc.py``, ``files.py``, ``signing.py``.
+Read in this order: ``replication`` (when to accept a result), ``scheduler`` (which host
+gets which job), ``validator``, ``volunteer``, ``machine``. Then the wire protocol:
+``server``, ``rpc``, ``files``, ``signing``.
+
 Source: D. Anderson, "BOINC: A Platform for Volunteer Computing", 2020.
 """
 

@@ -1,4 +1,8 @@
-"""Central index: one server knows who has what, and is asked by everybody."""
+"""Central index: one server lists the files of all peers and answers every search.
+
+``index`` is the server's role and ``peer`` the client's; ``node`` runs either.
+``messages`` has the messages and their wire format.
+"""
 
 from p2pkit.protocols.central_index.messages import (
     CentralIndexConfig,

@@ -1,8 +1,8 @@
-"""Chord: a ring of nodes, each the owner of the keys before it; each page one idea.
+"""Chord: a distributed hash table on a ring, where a key belongs to its successor.
 
-Beside the paper (ToN 2003), begin with ``naive``: its figures 5 and 6 on one page, as
-they stand, and how they break. Then what each became here; ``classroom.listing``
-shows a page, or one part of it: ``listing("chord.stabilize", "Stabilizer")``.
+Start with ``naive``: figures 5 and 6 of the paper (ToN 2003) as published, and how they
+fail. The table leads to the corrected versions. ``classroom.listing`` shows a module or
+one part of it: ``listing("chord.stabilize", "Stabilizer")``.
 
 ================================  ==================================================
 in the paper                      here
@@ -10,8 +10,8 @@ in the paper                      here
 ids, intervals on the circle      ``ring: Ring``, ``ring: positions_at``
 the finger table                  ``fingers: Fingers``
 closest_preceding_node (fig. 5)   ``node: Position.next_hops``, ``fingers: Routes``
-find_successor (fig. 5), asking   ``lookup: Lookup.step``, ``lookup: Walk``
-the same, passed on               ``lookup: Relays``
+find_successor, iterative         ``lookup: Lookup.step``, ``lookup: Walk``
+find_successor (fig. 5)           ``lookup: Relays``
 create, join (fig. 6)             ``joining: Membership``
 stabilize (fig. 6)                ``stabilize: Stabilizer``
 notify (fig. 6)                   ``rectify: Rectifier.on_notify``
@@ -23,10 +23,10 @@ replicas                          ``values: Replication``, ``values: Offers``
 virtual nodes                     ``member: Chord``
 ================================  ==================================================
 
-``node: Position`` holds one position together, ``member: Chord`` has the verbs.
-Not in the paper: ``ring: Claims`` (whose ids may be whose), ``reunion`` (rings that
-were parted), ``joining: Membership.confirm`` (two with one id). What is below:
-``messages``, and ``peers``, which the naive twin shares.
+``node: Position`` is one position on the ring; ``member: Chord`` has the public
+methods. Not in the paper: ``ring: Claims`` (checks an id against its address),
+``reunion`` (merges rings after a partition), ``joining: Membership.confirm`` (detects
+id collisions). ``messages`` and ``peers`` are shared with the naive version.
 """
 
 from p2pkit.protocols.chord.member import Chord

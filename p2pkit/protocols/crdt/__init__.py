@@ -1,6 +1,7 @@
-"""CRDTs: counters, sets and registers that every node changes without asking anybody.
+"""CRDTs: counters, sets and registers that nodes update without coordination.
 
-``types`` has the three data types, ``node`` spreads their changes by anti-entropy.
+``types`` has the three data types, ``node`` spreads updates by anti-entropy, and
+``sync`` waits until a replica equals a peer.
 """
 
 from p2pkit.protocols.crdt.node import Crdt

@@ -1,8 +1,8 @@
-"""Dynamo: a replicated key-value store in which every promise is a setting.
+"""Dynamo: a replicated key-value store with tunable consistency.
 
 Read ``versions`` for vector clocks and siblings, ``quorum`` for N, R and W,
 ``coordinator`` for get, put and read repair, ``replica`` for hinted handoff, and
-``merkle`` for anti-entropy. ``node`` has the verbs, ``messages`` the settings.
+``merkle`` for anti-entropy. ``node`` has the public methods, ``messages`` the settings.
 """
 
 from p2pkit.protocols.dynamo.messages import DynamoConfig, Reading

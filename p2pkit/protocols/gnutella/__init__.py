@@ -1,4 +1,16 @@
-"""Gnutella: search without an index, on the wire of 2002."""
+"""Gnutella: search in an unstructured overlay, with the wire format of 2002.
+
+Read in this order:
+
+- Search strategies: ``flooding``, ``expanding_ring``, ``random_walk``,
+  ``dynamic_guide``; ``rules`` is their interface.
+- One node: ``router`` forwards queries and hits, ``library`` matches files, and
+  ``servent`` combines them.
+- Overlay maintenance: ``links``, ``upkeep``, ``host_cache``.
+- Supernodes: ``ultrapeer``, ``election``; query routing: ``qrp``, ``query_table``,
+  ``query_tables``.
+- For reference: ``messages``, ``wire``, ``files`` (downloads), ``config``.
+"""
 
 from p2pkit.protocols.gnutella.config import (
     Connected,

@@ -1,9 +1,9 @@
-"""Consistent hashing: who holds a key, with nobody to ask; each page one answer.
+"""Consistent hashing: computing which node holds a key, without a lookup.
 
-The question: ``placement``. The naive answer: ``modulo``. Those that survive a change
-of nodes: ``ring``, ``rendezvous``, ``jump``, ``maglev``. How they compare: ``measure``.
-Nothing here is a protocol: no message is sent, since everybody knows all nodes. What
-to do when nobody does is what ``chord`` and ``kademlia`` are about.
+``placement`` states the problem and ``modulo`` is the naive solution. ``ring``,
+``rendezvous``, ``jump`` and ``maglev`` move few keys when the set of nodes changes.
+These are not protocols: every node knows all nodes, so no message is sent. The packages
+``chord`` and ``kademlia`` drop that assumption.
 """
 
 from p2pkit.protocols.hashing.jump import Jump, jump

@@ -1,8 +1,8 @@
-"""HyParView: partial views that survive catastrophes.
+"""HyParView: membership with partial views that survives mass failures.
 
-``node`` is a node, its views, their shuffles, and broadcast by flooding, which the
-``plumtree`` package does better; ``joining``, ``repair`` and ``healing`` keep the
-overlay whole. ``messages`` is the wire, and what can be set.
+``node`` has the active and passive views, shuffling, and broadcast by flooding (the
+``plumtree`` package is more efficient). ``joining``, ``repair`` and ``healing`` keep
+the overlay connected. ``messages`` has the messages and settings.
 """
 
 from p2pkit.protocols.hyparview.messages import HyParViewConfig

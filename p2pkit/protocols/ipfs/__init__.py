@@ -1,12 +1,17 @@
-"""IPFS: content is named by its hash, so it may come from anybody.
+"""IPFS: content addressing, so that a block can be fetched from any peer.
 
-Read in this order: ``cid.py`` (the name of a block), ``chunkers.py`` (where to cut a
-file), ``unixfs.py`` (blocks that link to blocks), ``importer.py`` and ``exporter.py``
-(files and folders to a DAG, and back), ``hamt.py`` (very large folders), ``dag.py``
-(the store, and bounds on a stranger's DAG), ``car.py`` (a DAG in one file),
-``bitswap.py``, ``wants.py`` and ``ledger.py`` (asking neighbors, and answering them),
-``session.py`` (fetching a DAG), ``node.py`` (all of one peer). Connections are made by
-``libp2p``.
+Read in this order:
+
+- ``cid``: content identifiers. ``chunkers``: splitting a file into blocks.
+- ``unixfs``: blocks that link to blocks.
+- ``importer``, ``exporter``: files and directories to a Merkle DAG, and back.
+- ``hamt``: very large directories.
+- ``dag``: the block store, and limits on an untrusted DAG.
+- ``car``: a DAG in one file.
+- ``bitswap``, ``wants``, ``ledger``: requesting and serving blocks.
+- ``session``: fetching a whole DAG. ``node``: a complete peer.
+
+The ``libp2p`` package provides the connections.
 """
 
 from p2pkit.protocols.ipfs.bitswap import BlockReceived, BlockRefused, IpfsConfig

@@ -1,10 +1,13 @@
-"""Kademlia, as the BitTorrent Mainline DHT runs it.
+"""Kademlia: the distributed hash table of BitTorrent's Mainline DHT.
 
-The idea is four pages: ``distance``, ``bucket``, ``table`` and ``lookup``. A ``node``
-puts them to work: it asks ``peers``, ``walk`` carries a lookup out, ``upkeep`` joins
-and keeps the table fresh, ``values`` stores and finds, ``responder`` answers others.
-On the wire: ``messages`` and ``krpc``. Against attackers: ``hardened``, ``restraint``.
-Settings: ``config``.
+The core is four modules: ``distance`` (the XOR metric), ``bucket`` (k-buckets),
+``table`` (the routing table) and ``lookup`` (the iterative lookup). Then:
+
+- ``node``: the public methods. ``peers``: sending requests and tracking responses.
+- ``walk``: running a lookup. ``upkeep``: joining and refreshing buckets.
+- ``values``: storing and retrieving. ``responder``: answering queries.
+- ``messages``, ``krpc``: the wire format.
+- ``hardened``, ``restraint``: defenses against eclipse and amplification attacks.
 """
 
 from p2pkit.protocols.kademlia.messages import KademliaConfig

@@ -1,7 +1,7 @@
-"""libp2p: from a TCP connection to many named streams with an authenticated peer.
+"""libp2p: from a TCP connection to multiplexed streams with an authenticated peer.
 
-Read in this order: ``encoding.py`` (varints, protobuf, base 58), ``identity.py`` (peer
-ids and multiaddresses), ``multistream.py`` (agreeing on a protocol), ``noise.py`` (the
-handshake), ``yamux.py`` (streams and flow control), ``connection.py`` (these layers
-stacked), ``host.py`` (all connections of a node).
+Read in this order: ``encoding`` (varints, protobuf, base 58), ``identity`` (peer ids
+and multiaddresses), ``multistream`` (protocol negotiation), ``noise`` (the handshake),
+``yamux`` (streams and flow control), ``connection`` (these layers stacked), ``host``
+(all connections of a node).
 """

@@ -1,7 +1,7 @@
-"""Peer sampling: random peers for protocols that need some.
+"""Peer sampling: a supply of random peers for gossip protocols.
 
-``cyclon`` keeps a view that is a random sample, ``random_walk`` draws from the whole
-overlay; ``messages`` is the wire, and what can be set.
+``cyclon`` maintains a partial view that approximates a random sample. ``random_walk``
+samples from the whole overlay. ``messages`` has the messages and settings.
 """
 
 from p2pkit.protocols.peer_sampling.cyclon import Cyclon

@@ -1,7 +1,7 @@
-"""Plumtree: trees for broadcast and multicast on HyParView.
+"""Plumtree: epidemic broadcast trees for broadcast and multicast on HyParView.
 
-``tree`` is what a node knows of one tree, ``missing`` what that tree still owes it,
-``node`` holds all trees together; ``messages`` is the wire, and what can be set.
+``tree`` is a node's state for one tree, with its eager and lazy links. ``node`` runs
+all trees. ``messages`` has the messages and settings.
 """
 
 from p2pkit.protocols.plumtree.messages import PlumtreeConfig

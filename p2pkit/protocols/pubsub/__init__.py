@@ -1,8 +1,8 @@
-"""Publish and subscribe: three routers that differ in whom they pass messages on to.
+"""Publish/subscribe: three routers that differ in where they forward a message.
 
-``node`` is what they share; ``direct``, ``floodsub`` and ``gossipsub`` are the routers,
-``score`` what the last one thinks of its neighbors. ``messages`` is the wire, and what
-can be set.
+``node`` is their common base. ``direct``, ``floodsub`` and ``gossipsub`` are the
+routers, and ``score`` is Gossipsub's peer scoring. ``messages`` has the messages and
+settings.
 """
 
 from p2pkit.protocols.pubsub.direct import Direct

@@ -1,7 +1,8 @@
-"""Rumor mongering, as Demers et al. describe and measure it, and its careless twin.
+"""Rumor mongering as Demers et al. describe and measure it, and naive gossip.
 
-``mongering`` is the protocol, ``interest`` when a site stops telling, ``naive`` the
-twin; ``news`` is what both tell, remember and report, and what can be set.
+``mongering`` is the protocol, ``interest`` decides when a node stops spreading a rumor,
+and ``naive`` is the version to compare with. ``news`` has the messages, events and
+settings of both.
 """
 
 from p2pkit.protocols.rumor.mongering import Rumor

@@ -1,8 +1,8 @@
-"""Storage: values outlive their nodes, as copies or as fragments of a code.
+"""Storage: values survive node failures through replication or erasure coding.
 
-Read ``reed_solomon`` for the code, ``node`` for put and get, ``holders`` for how
-fragments are found and moved, and ``repair``. ``isal`` is the same code in C.
-``members`` and ``tasks`` are the ground that this store shares with ``dynamo``.
+Read ``reed_solomon`` for the code, ``node`` for put and get, ``holders`` for locating
+and moving fragments, and ``repair``. ``isal`` computes the same code with a C library.
+``members`` and ``tasks`` are shared with the ``dynamo`` package.
 """
 
 from p2pkit.protocols.storage.messages import Repaired, StorageConfig

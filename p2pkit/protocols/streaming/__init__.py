@@ -1,9 +1,9 @@
-"""Live streaming: viewers pass a show on to each other, under a deadline.
+"""Live streaming: viewers forward video to each other under a playback deadline.
 
-Read ``buffer`` (signed segments and their chunks), ``playback`` (deadlines and stalls),
-then the two ways to compare: ``mesh`` pulls, ``trees`` push. ``source`` starts either,
-``endgame`` saves what is late, ``node`` puts it on a HyParView overlay, ``hls`` has the
-playlists, ``messages`` the wire.
+Read ``buffer`` (signed segments and their chunks) and ``playback`` (deadlines and
+stalls), then the two strategies: ``mesh`` pulls and ``trees`` pushes. ``source`` feeds
+either one, ``endgame`` recovers late chunks, and ``node`` runs them on a HyParView
+overlay. ``hls`` has the playlists, ``messages`` the wire format.
 """
 
 from p2pkit.protocols.streaming.messages import StreamConfig

@@ -1,9 +1,14 @@
-"""SWIM: who is there, on the wire of memberlist.
+"""SWIM: group membership and failure detection, with memberlist's wire format.
 
-The protocol: ``messages``, ``members``, ``beliefs``, ``own``; ``health``, ``pings``,
-``detector``; ``dissemination``, ``sync``, ``healing``; and ``node``, which holds them
-together. The bytes: ``bodies``, ``reading``, ``writing``, ``lzw``, ``wire``.
-``serf`` stands on top of it, with ``serf_messages``; ``heartbeats`` is the naive twin.
+Read in this order:
+
+- Membership state: ``messages``, ``members``, ``beliefs`` (applying an update), ``own``
+  (refuting a suspicion).
+- Failure detection: ``detector``, ``health``.
+- Spreading updates: ``dissemination``, ``sync``, ``healing``. ``node`` combines them.
+- The wire format: ``bodies``, ``memberlist``, ``wire``.
+
+``serf`` adds events and queries on top. ``heartbeats`` is the naive alternative.
 """
 
 from p2pkit.protocols.swim.heartbeats import Heartbeats

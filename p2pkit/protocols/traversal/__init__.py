@@ -1,17 +1,17 @@
-"""NAT traversal: how two nodes meet that both cannot be called.
+"""NAT traversal: connecting two nodes that both reject incoming traffic.
 
 Read in this order:
 
-- ``stun.py``: the wire of STUN and TURN.
-- ``discovery.py``, ``stun_server.py``: who am I from outside, behind which router?
-- ``rendezvous.py``: a public node introduces two others; keep-alives.
-- ``punching.py``: both send at once, and each opens its own router.
-- ``paths.py``: a handshake proves a route; a direct one replaces a relayed one.
-- ``turn.py``, ``allocation.py``: a relay, the last resort; ``relayed.py``: its client.
-- ``streams.py``: streams over the holes, which only datagrams pass.
-- ``layer.py``: all of it below any protocol of the kit.
+- ``stun``: the wire format of STUN and TURN.
+- ``discovery``, ``stun_server``: finding a node's public address and NAT type.
+- ``rendezvous``: a public node introduces two others; keep-alives.
+- ``punching``: UDP hole punching.
+- ``paths``: a handshake validates a path; a direct path replaces a relayed one.
+- ``turn``, ``allocation``: the relay of last resort. ``relayed``: its client.
+- ``streams``: reliable streams over the punched UDP paths.
+- ``layer``: all of this beneath any other protocol.
 
-``node.py`` is the server alone, ``messages.py`` has the rest of the wire and settings.
+``node`` is the standalone server; ``messages`` has the other messages and the settings.
 """
 
 from p2pkit.protocols.traversal.discovery import Discovered

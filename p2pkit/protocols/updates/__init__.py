@@ -1,8 +1,8 @@
-"""Software updates: files come from any peer, and only their hashes need trust.
+"""Software updates: files come from any peer, and only their hashes are trusted.
 
-Read ``trust`` (which hash a name has), then ``fetching`` (blocks by hash). ``node``
-puts both on a HyParView overlay, ``indexes`` is what pip and apt read, ``messages`` is
-the wire.
+Read ``trust`` (from a name to its hash), then ``fetching`` (blocks by hash). ``node``
+runs both on a HyParView overlay, ``indexes`` has the indexes that pip and apt read, and
+``messages`` the wire format.
 """
 
 from p2pkit.protocols.updates.fetching import Fetched

@@ -1,7 +1,7 @@
-"""Vivaldi: every node finds a place such that distances are round-trip times.
+"""Vivaldi: network coordinates whose distances predict round-trip times.
 
-``coordinate`` is a place, the way between two, and how a node finds its own; ``node``
-is whom it asks, and on what wire.
+``coordinate`` has the coordinates, their distance and the update rule. ``node`` chooses
+the peers to probe and has the wire format.
 """
 
 from p2pkit.protocols.vivaldi.coordinate import (
