@@ -1,34 +1,44 @@
-"""Make what the README shows: an overlay as a picture, and a run to play.
+"""Film the live view for the README; ``make notebooks`` runs this. Needs Chromium."""
 
-``make notebooks`` runs it. In virtual time, so both are the same each time.
-"""
-
+import io
+import shutil
+import tempfile
 from pathlib import Path
 
-from p2pkit import Cluster, check, watch
-from p2pkit.core import Finished
-from p2pkit.protocols import Kademlia
+from PIL import Image
+from playwright.sync_api import sync_playwright
 
-HERE = Path(__file__).parent
+from p2pkit import watch
+from p2pkit.cluster.scenes import start_scene
+
+FRAMES, FRAME_MS = 48, 125
 
 
 def main() -> None:
-    """Let 32 nodes find a value while some of its holders die."""
-    with Cluster(Kademlia, 32, carrier="virtual", seed=7, progress="none") as cluster:
-        cluster.wait_ready()
-        with watch(cluster, where="browser", show=False) as view:
-            key = cluster[3].put(b"hello")
-            cluster.advance(1)
-            cluster[17].get(key)
-            lookup = cluster[17].lookup(key) and cluster.trace.of(Finished)[-1]
-            view.play(lookup).save(HERE / "overlay.svg")
-            cluster.advance(1)
-            for name in check.holders(cluster, key).evidence["holders"][:3]:
-                cluster.kill(int(name[1:]))
-                cluster.advance(0.5)
-            cluster[20].get(key)
-            cluster.advance(1)
-            view.save(HERE / "run.html")
+    """Record Kademlia's scene, play it on a stepped clock, and save the frames."""
+    with tempfile.TemporaryDirectory() as folder, sync_playwright() as playwright:
+        with (
+            start_scene("kademlia", carrier="virtual") as cluster,
+            watch(cluster, where="browser", show=False) as view,
+        ):
+            cluster.advance(10)
+            page = view.save(Path(folder, "run.html"), autoplay=True)
+        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"))
+        tab = browser.new_page(viewport={"width": 880, "height": 640})
+        tab.clock.install(time=0)
+        tab.clock.pause_at(1)
+        tab.goto(page.as_uri())
+        tab.clock.run_for(1500)
+        frames = []
+        for _ in range(FRAMES):
+            tab.clock.run_for(FRAME_MS)
+            frames.append(Image.open(io.BytesIO(tab.screenshot())).convert("RGB"))
+    palette = frames[-1].quantize(128)
+    first, *rest = (
+        one.quantize(palette=palette, dither=Image.Dither.NONE) for one in frames
+    )
+    gif = Path(__file__).with_name("live.gif")
+    first.save(gif, save_all=True, append_images=rest, duration=FRAME_MS, loop=0)
 
 
 if __name__ == "__main__":
