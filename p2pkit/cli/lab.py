@@ -95,13 +95,12 @@ def _copy(source: Path, target: Path, *, with_labs: bool) -> None:
         files = student_files(source, with_labs=with_labs)
         if not with_labs:
             files = {k.removeprefix(f"{LECTURES}/"): v for k, v in files.items()}
-        outdated = update(target, files)
+        for name in update(target, files):
+            warn(f"kept your edited {target / name}; rename it to get the new version")
     except ValueError as error:
         fail(str(error))
     except OSError as error:
         fail(f"cannot copy the course to {target}: {error}; use a writable folder")
-    for name in outdated:
-        warn(f"kept your edited {target / name}; rename it to get the newer version")
 
 
 def tour_in(root: Path) -> str:

@@ -51,8 +51,8 @@ def edges_in_json(
         is_list = isinstance(edges, list) and (edges or "nodes" in value)
         if is_list and all(isinstance(one, list | dict) for one in value[key]):
             found = _of_list(value[key], form or "edges", columns)
-            nodes = [value[one] for one in NODE_LISTS if one in value]
-            return _with_nodes(nodes[0], found) if nodes else found
+            listed = [value[one] for one in NODE_LISTS if one in value]
+            return _with_nodes(listed[0], found) if listed else found
     for key in WRAPPERS:
         inner = value.get(key)
         first = inner[0] if inner and isinstance(inner, list) else inner

@@ -334,7 +334,8 @@ def _rim(half: Point, dx: float, dy: float) -> float:
 
 
 def _field(field: str | Sequence[Any]) -> tuple[str, float, str | None]:
-    text, *rest = (field,) if isinstance(field, str) else field
+    parts: Sequence[Any] = [field] if isinstance(field, str) else field
+    text, *rest = parts
     return str(text), rest[0] if rest else 1, rest[1] if rest[1:] else "gray"
 
 

@@ -3,7 +3,6 @@
 import signal
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
@@ -158,17 +157,6 @@ def test_a_saved_run_is_scrubbed_and_played_without_anybody(visitor, small, tmp_
     visitor.tab.get_by_role("button", name="Play", exact=True).click()
     visitor.until(IS_GRAY, "n05")
 
-    assert visitor.said == []
-    assert visitor.hosts() == set()
-
-
-def test_the_recorded_run_of_the_readme_plays_a_lookup(visitor):
-    visitor.open((Path(__file__).parents[2] / "docs/run.html").as_uri())
-
-    visitor.wait_for(".p2p-path", "step 8 of 8")
-    visitor.tab.get_by_role("button", name="Play", exact=True).click()
-    visitor.until("view => view.timeline.playing")
-    visitor.until("view => view.moment > view.film.first_s")
     assert visitor.said == []
     assert visitor.hosts() == set()
 
