@@ -26,7 +26,9 @@ BATCHES = 50
 
 
 def unavailability(k: int, n: int, down: float) -> float:
-    """Return the odds that fewer than k of n nodes are up, each down with odds `down`.
+    """Return the probability that fewer than k of n nodes are up.
+
+    Each node is down independently, with probability `down`.
 
     Examples
     --------
