@@ -38,8 +38,8 @@ def edges_in_json(
     if form == "adjacency" and not any(key in value for key in WRAPPERS):
         return _of_neighbors(value, is_stated=True)
     if "nodes" in value and isinstance(value.get("adjacency"), list):  # networkx
-        nodes = zip(value["nodes"], value["adjacency"], strict=True)
-        ends = [(one["id"], other["id"]) for one, others in nodes for other in others]
+        lists = zip(value["nodes"], value["adjacency"], strict=True)
+        ends = [(one["id"], other["id"]) for one, others in lists for other in others]
         return _with_nodes(
             value["nodes"], _of_list(list(map(list, ends)), "edges", None)
         )

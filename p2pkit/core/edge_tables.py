@@ -17,7 +17,7 @@ from p2pkit.core.tables import (
     MAX_ROWS,
     FormatError,
     Row,
-    Table,
+    TextTable,
     column_of,
     number_in,
     require_distinct,
@@ -137,7 +137,7 @@ def edges_in_text(
 
 
 def edges_in_table(
-    table: Table,
+    table: TextTable,
     form: str | None = None,
     columns: Columns | None = None,
     header: bool | None = None,
@@ -227,7 +227,7 @@ def _neighbors_column(titles: Sequence[str]) -> int:
 
 
 def _header(
-    table: Table, columns: Columns | None, header: bool | None
+    table: TextTable, columns: Columns | None, header: bool | None
 ) -> tuple[tuple[str, ...], list[Row]]:
     """Return the column titles, if there are any, and the rows of data."""
     rows = table.rows
@@ -350,8 +350,8 @@ def _unnamed_ends(titles: Sequence[str], rows: Sequence[Row]) -> tuple[int, int]
         is_apart = extra.isdisjoint(first | second)
         repeats = any(len(set(row.cells)) < len(row.cells) for row in rows)
         if titles:
-            is_weight = WEIGHTS.intersection(words_of("".join(titles[a + 2 : a + 3])))
-            is_certain = is_linked and (bool(is_weight) or second.isdisjoint(third))
+            is_titled = WEIGHTS.intersection(words_of("".join(titles[a + 2 : a + 3])))
+            is_certain = is_linked and (bool(is_titled) or second.isdisjoint(third))
         elif is_named:
             is_certain = is_linked and is_apart and not is_unique
         else:

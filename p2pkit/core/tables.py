@@ -93,7 +93,7 @@ class Row(NamedTuple):
         return f"line {self.line} ({' '.join(self.cells)[:60].strip()!r})"
 
 
-class Table(NamedTuple):
+class TextTable(NamedTuple):
     """The rows of a table, and the comment above them, which may name the columns."""
 
     rows: list[Row]
@@ -114,7 +114,7 @@ DECIMAL_COMMA = re.compile(r"(?<=\s)-?\d+,\d+(e[-+]?\d+)?(?!\S)", re.IGNORECASE)
 WORD = re.compile(rf"{QUOTED}|\S+")
 
 
-def table_of(text: str) -> Table:
+def table_of(text: str) -> TextTable:
     r"""Split text into rows of cells, leaving out comments and empty rows.
 
     The separator is the tab, semicolon, comma or bar that most lines have outside of
@@ -152,17 +152,17 @@ def table_of(text: str) -> Table:
     if empty := min(firsts, default=0):  # columns left of the table
         rows = [Row(row.line, row.cells[empty:]) for row in rows]
     remarks = tuple(words_of(" ".join(cell for one in above for cell in one)))
-    return Table(rows, above[-1] if above else (), separator, remarks)
+    return TextTable(rows, above[-1] if above else (), separator, remarks)
 
 
-def table_from(records: Iterable[Sequence[Any]]) -> Table:
+def table_from(records: Iterable[Sequence[Any]]) -> TextTable:
     """Return values that are already split, as from JSON or pandas, as a table."""
     rows = []
     for number, record in enumerate(records, 1):
         cells = ["" if one is None else str(one).strip() for one in record]
         if any(cells):
             rows.append(Row(number, _trimmed(cells)))
-    return Table(rows)
+    return TextTable(rows)
 
 
 def require_size(rows: int, cells: int) -> None:

@@ -18,7 +18,7 @@ from typing import NamedTuple
 from p2pkit.core.tables import (
     FormatError,
     Row,
-    Table,
+    TextTable,
     column_of,
     number_in,
     require_distinct,
@@ -99,7 +99,7 @@ Roles = dict[str, int]
 
 
 def sessions_in(
-    table: Table,
+    table: TextTable,
     columns: Mapping[str, str | int] | None = None,
     unit: str | None = None,
     online: object = None,
@@ -165,7 +165,7 @@ def sessions_in(
 
 
 def _header(
-    table: Table, columns: Mapping[str, str | int] | None
+    table: TextTable, columns: Mapping[str, str | int] | None
 ) -> tuple[tuple[str, ...], list[Row]]:
     """Return the titles and the data: every row of data has a digit, a header none."""
     rows = table.rows

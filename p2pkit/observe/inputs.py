@@ -29,7 +29,7 @@ from p2pkit.core.errors import brief
 from p2pkit.core.tables import (
     MAX_CELLS,
     FormatError,
-    Table,
+    TextTable,
     decoded,
     packer_of,
     require_size,
@@ -237,7 +237,7 @@ def _without_repeats(items: list[tuple[str, Any]]) -> dict[str, Any]:
     return found
 
 
-def _table_of_records(records: Any) -> Table:
+def _table_of_records(records: Any) -> TextTable:
     if isinstance(records, dict) and len(records) == 1:
         (records,) = records.values()
     if not isinstance(records, list):
@@ -250,7 +250,7 @@ def _table_of_records(records: Any) -> Table:
     return table_from([titles, *([one.get(key) for key in titles] for one in records)])
 
 
-def _table_of_frame(frame: Any, has_titles: bool, has_index: bool) -> Table:
+def _table_of_frame(frame: Any, has_titles: bool, has_index: bool) -> TextTable:
     require_size(len(frame), frame.size)
     if has_index:
         frame = frame.reset_index(names=[one or "" for one in frame.index.names])

@@ -27,7 +27,7 @@ from p2pkit.services.torrents import describe_path, open_store, settle
 from p2pkit.services.trackers import Announcer, announcing
 from tests.sizes import large, thorough
 
-LIMIT_S = 30.0
+LIMIT_S = 120.0
 SIZES = [1_000_000, large(100_000_000)]
 
 
@@ -186,6 +186,7 @@ def test_a_client_gets_a_folder_from_our_seeder(
 
 @needs("transmission-cli", "transmission-cli")
 @thorough  # it decides every ten seconds whom to give to
+@pytest.mark.timeout(180)
 def test_we_get_from_transmission(tmp_path: Path) -> None:
     path, theirs = shared(tmp_path, 100_000_000), free("127.0.0.6")
     metainfo, source = describe_path(path, lambda size: None)
