@@ -19,7 +19,7 @@ MAX_HISTORY = 100
 """Maximum lines of history kept."""
 
 
-class Entry(NamedTuple):
+class HistoryLine(NamedTuple):
     """One line of the history: something done by hand, or its outcome."""
 
     at_s: float
@@ -41,7 +41,7 @@ class Desk:
         is_virtual = self.run is not None and self.run.is_virtual
         self.clock = Clock(cluster, speed) if is_virtual else None
         self.director: Director | None = director(cluster) if self.run else None
-        self.history: deque[Entry] = deque(maxlen=MAX_HISTORY)
+        self.history: deque[HistoryLine] = deque(maxlen=MAX_HISTORY)
         self._last_outcome: Outcome | None = None
         self.take_outcomes()
         self.churning = Churning(cluster)
@@ -66,7 +66,7 @@ class Desk:
         with self.clock.held() if self.clock else nullcontext():
             at_s, keep = self.cluster.now(), self.cluster.journal.count
             text = do()
-            self.history.append(Entry(at_s, text, keep=keep))
+            self.history.append(HistoryLine(at_s, text, keep=keep))
         return text
 
     def take_outcomes(self) -> list[Outcome]:

@@ -14,7 +14,7 @@ from p2pkit.core import ClusterError, Finished, LocalProtocolError, P2PError, sh
 from p2pkit.observe.frames import Frame
 from p2pkit.observe.paths import Hop, hops_of
 from p2pkit.view import commands, panels
-from p2pkit.view.desk import Desk, Entry
+from p2pkit.view.desk import Desk, HistoryLine
 from p2pkit.view.layout import Place
 from p2pkit.view.messages import COLORS, Settings, encoded, play_message, sentence
 from p2pkit.view.picture import key_of
@@ -342,7 +342,7 @@ class Session:
         """Add ended actions to the history, and play their paths once complete."""
         desk = self.desk
         for outcome in desk.take_outcomes():
-            desk.history.append(Entry(outcome.ended_s, outcome.text, outcome.ok))
+            desk.history.append(HistoryLine(outcome.ended_s, outcome.text, outcome.ok))
             self._spreading = (outcome.path, -1, -SPREAD_S) if outcome.path else None
         if self._spreading is None:
             return
