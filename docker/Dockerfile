@@ -22,13 +22,13 @@ print(*(one for one in every if not one.startswith('p2pkit')), sep='\n')" > requ
     && { /opt/p2pkit/bin/python -m compileall -qq -j 0 -x '/tests/' /opt/p2pkit/lib || true; }
 
 # The wheel holds the lectures and the released labs, and none of labs/source.
-FROM pip AS wheel
+FROM pip AS kit
 COPY README.md LICENSE ./
 COPY p2pkit ./p2pkit
 COPY notebooks ./notebooks
 COPY labs ./labs
 COPY docs ./docs
-RUN /opt/p2pkit/bin/pip wheel -q --no-deps --wheel-dir /dist .
+RUN /opt/p2pkit/bin/pip install -q --no-deps .
 
 FROM ${BASE}
 # iproute2 and nftables build NATs, tshark dissects packets, acl shares the work folder.
@@ -40,12 +40,6 @@ RUN apt-get update -qq \
     && apt-get clean && rm -rf /var/lib/apt/lists/* \
     && useradd --uid 1000 --no-create-home --home-dir /student --shell /bin/bash student \
     && install -d -m 1777 /student /student/p2pkit-course
-COPY --from=libraries /opt/p2pkit /opt/p2pkit
-COPY --from=wheel /dist /dist
-# Without an index, this also proves that the libraries are complete.
-RUN for wheel in /dist/*.whl; do \
-        /opt/p2pkit/bin/pip install -q --no-cache-dir --no-index "${wheel}[student,dask]"; \
-    done && rm -r /dist
 
 # The home folder is writable for any `--user`, so that files can belong to the caller.
 ENV PATH=/opt/p2pkit/bin:$PATH HOME=/student LANG=C.UTF-8 JUPYTER_PORT=8888
@@ -56,3 +50,7 @@ HEALTHCHECK --interval=5s --timeout=20s --start-period=120s CMD ["python", "-c",
     "import os, urllib.request as r; r.build_opener(r.ProxyHandler({})).open('http://127.0.0.1:%s/api' % os.environ['JUPYTER_PORT'])"]
 ENTRYPOINT ["p2pkit"]
 CMD ["doctor"]
+
+# Last, because the classic builder compares all files at every later step.
+COPY --from=libraries /opt/p2pkit /opt/p2pkit
+COPY --from=kit /opt/p2pkit /opt/p2pkit

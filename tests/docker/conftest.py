@@ -47,7 +47,7 @@ class Project:
     def up(self):
         """Start JupyterLab, wait until it is healthy; return the printed address."""
         self("up", "--detach", "--wait", "lab")
-        printed = rf"http://127\.0\.0\.1:{self.port}/lab\?token=\w+"
+        printed = rf"http://127\.0\.0\.1:{self.port}/lab\S*\?token=\w+"
         return re.findall(printed, self("logs", "lab"))[-1]
 
     def down(self):
