@@ -47,7 +47,7 @@ class TorrentClient:
             import libtorrent
         except ModuleNotFoundError:
             reason = (
-                "libtorrent is not installed here, so no foreign client joins: "
+                "libtorrent is not installed, so no third-party client joins: "
                 f"{install_line('clients')}, or read on without it"
             )
             raise LabError(reason) from None

@@ -55,7 +55,7 @@ def captured(
     there is no such way.
     """
     if way not in WAYS:
-        reason = f"everybody is told by {', '.join(WAYS)}, not by {way!r}"
+        reason = f"way must be one of {', '.join(WAYS)}, not {way!r}"
         raise LocalProtocolError(reason)
     links = regular(nodes, min(DEGREE, nodes - 1), seed) if way == "flooding" else None
     with Cluster(

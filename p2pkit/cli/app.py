@@ -1,7 +1,7 @@
-"""The commands: names, options and help. Each loads its own module when it runs.
+"""The commands: names, options and help. Each imports its module when it runs.
 
-`p2pkit --help` must answer at once, so nothing of the kit is imported up here, and
-typer is told to do without rich, which alone would double the time.
+To keep `p2pkit --help` fast, nothing else of p2pkit is imported at the top, and typer
+runs without rich, which alone would double the startup time.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from p2pkit.cli.labs import labs
 
 app = typer.Typer(
     name="p2pkit",
-    help="Read, run, watch, break and mend peer-to-peer protocols.",
+    help="Run, watch and test peer-to-peer protocols.",
     no_args_is_help=True,
     add_completion=False,
     rich_markup_mode=None,
@@ -33,39 +33,51 @@ app = typer.Typer(
 app.add_typer(labs)
 
 ProtocolName = Annotated[
-    str, typer.Argument(help="Such as kademlia, or FILE.py:Class for your own.")
+    str,
+    typer.Argument(help="A protocol such as kademlia, or FILE.py:Class for your own."),
 ]
 Bootstrap = Annotated[
     list[str] | None,
-    typer.Option("--bootstrap", "-b", metavar="HOST:PORT", help="A node to join by."),
+    typer.Option(
+        "--bootstrap",
+        "-b",
+        metavar="HOST:PORT",
+        help="A node to join through; repeatable.",
+    ),
 ]
 Settings = Annotated[
     list[str] | None,
-    typer.Option("--set", metavar="NAME=VALUE", help="A setting of the protocol."),
+    typer.Option("--set", metavar="NAME=VALUE", help="A protocol setting; repeatable."),
 ]
 BucketSize = Annotated[
     int | None, typer.Option("--k", min=1, help="Short for --set k=K.")
 ]
 Ports = Annotated[
     list[int] | None,
-    typer.Option(min=1, max=65_535, help="Of what runs already; may be repeated."),
+    typer.Option(
+        min=1, max=65_535, help="Capture this port of a running program; repeatable."
+    ),
 ]
 Out = Annotated[
-    Path | None, typer.Option(metavar="FILE", help="Default: PROTOCOL.pcapng.")
+    Path | None,
+    typer.Option(metavar="FILE", help="Output file. Default: PROTOCOL.pcapng."),
 ]
 CaptureSeconds = Annotated[
     float | None,
-    typer.Option(min=0, help="End after so long; else after the verb, or Ctrl-C."),
+    typer.Option(
+        min=0,
+        help="Stop after this many seconds. Default: after the call, or at Ctrl-C.",
+    ),
 ]
-Strict = Annotated[bool, typer.Option("--strict", help="Fail if packets were lost.")]
+Strict = Annotated[
+    bool, typer.Option("--strict", help="Fail if the capture missed packets.")
+]
 Overwrite = Annotated[
-    bool, typer.Option("--overwrite", help="Replace a capture that is there.")
+    bool, typer.Option("--overwrite", help="Replace an existing output file.")
 ]
 Outside = Annotated[
     bool,
-    typer.Option(
-        "--allow-outside", help="Let it talk to machines other than this one."
-    ),
+    typer.Option("--allow-outside", help="Allow traffic to and from other machines."),
 ]
 
 
@@ -83,11 +95,11 @@ def main_options(
             "--version",
             callback=_tell_version,
             is_eager=True,
-            help="Say which one this is.",
+            help="Print the version and exit.",
         ),
     ] = False,
 ) -> None:
-    """Read, run, watch, break and mend peer-to-peer protocols."""
+    """Run, watch and test peer-to-peer protocols."""
 
 
 @app.command(
@@ -98,12 +110,14 @@ def lab(
     context: typer.Context,
     notebooks: Annotated[
         str | None,
-        typer.Option(metavar="FOLDER", help="Default: the one of lectures and labs."),
+        typer.Option(
+            metavar="FOLDER", help="Folder to open. Default: the lectures and labs."
+        ),
     ] = None,
 ) -> None:
     """Open JupyterLab on the lectures and labs.
 
-    What else is given goes to JupyterLab.
+    Other arguments are passed to JupyterLab.
     """
     from p2pkit.cli.lab import run_lab
 
@@ -113,12 +127,17 @@ def lab(
 @app.command(context_settings={"allow_interspersed_args": False})
 @guarded
 def rack(
-    program: Annotated[list[str], typer.Argument(help="Such as: python mine.py")],
-    machines: Annotated[int, typer.Option(min=1, max=32)] = 4,
+    program: Annotated[
+        list[str], typer.Argument(help="The command to run, such as: python mine.py")
+    ],
+    machines: Annotated[
+        int,
+        typer.Option(min=1, max=32, help="Number of namespaces, each with a worker."),
+    ] = 4,
 ) -> None:
-    """Run a program beside Dask workers in network namespaces.
+    """Run a program with Dask workers in network namespaces.
 
-    DaskLauncher() finds them. It takes Linux, and no rights.
+    DaskLauncher() finds the workers. Requires Linux, but not root.
     """
     from p2pkit.cluster.machines.rack import run_beside
 
@@ -130,15 +149,24 @@ def rack(
 def demo(
     protocol: ProtocolName = "kademlia",
     nodes: Annotated[
-        int | None, typer.Option(min=1, max=2000, help="Default: the scene's own.")
+        int | None,
+        typer.Option(
+            min=1,
+            max=2000,
+            help="Number of nodes. Default: set by the protocol's scene.",
+        ),
     ] = None,
-    processes: Annotated[int, typer.Option(min=1, max=64)] = 2,
+    processes: Annotated[
+        int, typer.Option(min=1, max=64, help="Number of host processes.")
+    ] = 2,
     seed: Annotated[int, typer.Option(help="The random seed.")] = 7,
     seconds: Annotated[
-        float | None, typer.Option(min=0, help="End after so long; else at Ctrl-C.")
+        float | None,
+        typer.Option(min=0, help="Stop after this many seconds. Default: at Ctrl-C."),
     ] = None,
     browser: Annotated[
-        bool, typer.Option("--browser/--no-browser", help="Open the page.")
+        bool,
+        typer.Option("--browser/--no-browser", help="Open the live view in a browser."),
     ] = True,
     virtual: Annotated[
         bool, typer.Option("--virtual", help="Use virtual time, which can be rewound.")
@@ -160,46 +188,59 @@ def demo(
 @guarded
 def node(
     protocol: ProtocolName,
-    listen: Annotated[str, typer.Option(metavar="HOST:PORT", help="Own address.")],
+    listen: Annotated[
+        str, typer.Option(metavar="HOST:PORT", help="Address to listen on.")
+    ],
     bootstrap: Bootstrap = None,
     node_id: Annotated[
-        str | None, typer.Option("--id", metavar="HEX", help="Node id; else random.")
+        str | None,
+        typer.Option("--id", metavar="HEX", help="Node id. Default: random."),
     ] = None,
     k: BucketSize = None,
     settings: Settings = None,
     seed: Annotated[
-        int | None, typer.Option(help="The random seed; else random.")
+        int | None, typer.Option(help="The random seed. Default: random.")
     ] = None,
     share: Annotated[
         list[Path] | None,
         typer.Option(metavar="PATH", help="The file or folder to share."),
     ] = None,
     gateway: Annotated[
-        str | None, typer.Option(metavar="HOST:PORT", help="ipfs: its HTTP gateway.")
+        str | None,
+        typer.Option(metavar="HOST:PORT", help="ipfs: address of the HTTP gateway."),
     ] = None,
     http: Annotated[
         str | None,
-        typer.Option(metavar="HOST:PORT", help="Where a player, pip or apt asks."),
+        typer.Option(
+            metavar="HOST:PORT",
+            help="Address to serve HTTP on, for a player, pip or apt.",
+        ),
     ] = None,
     source: Annotated[
         Path | None,
         typer.Option(metavar="PATH", help="stream: an HLS playlist, or its folder."),
     ] = None,
     jobs: Annotated[
-        Path | None, typer.Option(metavar="FILE.py", help="boinc: what to compute.")
+        Path | None,
+        typer.Option(metavar="FILE.py", help="boinc: the file that defines the jobs."),
     ] = None,
     mine: Annotated[
-        float | None, typer.Option(metavar="SECONDS", help="bitcoin: between blocks.")
+        float | None,
+        typer.Option(
+            metavar="SECONDS", help="bitcoin: mine, with this time between blocks."
+        ),
     ] = None,
     state: Annotated[
         Path | None,
-        typer.Option(metavar="FOLDER", help="Where it keeps what outlives a restart."),
+        typer.Option(
+            metavar="FOLDER", help="Folder for the state that survives a restart."
+        ),
     ] = None,
     allow_outside: Outside = False,
 ) -> None:
-    """Run one node in the foreground; prints a JSON line an event.
+    """Run one node in the foreground, printing each event as JSON.
 
-    The first line is "ready", once the node listens. It ends on SIGINT or SIGTERM.
+    The first line is "ready", once the node listens. Stop it with SIGINT or SIGTERM.
     """
     from p2pkit.cli.node import NodePlan, run_node
 
@@ -216,30 +257,35 @@ def get(
     what: Annotated[
         str, typer.Argument(help="A magnet link, torrent file, CID[/PATH] or CAR file.")
     ],
-    into: Annotated[Path, typer.Option(metavar="FOLDER", help="Where it goes.")],
+    into: Annotated[Path, typer.Option(metavar="FOLDER", help="Destination folder.")],
     peer: Annotated[
         list[str] | None,
         typer.Option(
             metavar="ADDRESS",
-            help="Who has it: HOST:PORT, or a multiaddress; may be repeated.",
+            help="A peer to download from, as HOST:PORT or a multiaddress; repeatable.",
         ),
     ] = None,
     bootstrap: Annotated[
         list[str] | None,
-        typer.Option("--bootstrap", "-b", metavar="HOST:PORT", help="A DHT node."),
+        typer.Option(
+            "--bootstrap",
+            "-b",
+            metavar="HOST:PORT",
+            help="A DHT node to find peers through.",
+        ),
     ] = None,
     allow_outside: Outside = False,
 ) -> None:
-    """Get files from peers, by magnet link, torrent or CID.
+    """Download files from peers, by magnet link, torrent or CID.
 
-    What is there is verified, and only the rest is fetched: say it again after a stop.
+    Existing data is verified and kept, so the same command resumes a download.
     """
     system = import_module(f"p2pkit.cli.{'ipfs' if _is_ipfs(what) else 'torrent'}")
     system.run_get(what, into, peer or (), bootstrap or (), outside=allow_outside)
 
 
 def _is_ipfs(what: str) -> bool:
-    """Tell a CAR file or a CID, even a mistyped one, from a magnet link or torrent."""
+    """Distinguish a CAR file or a CID, even a mistyped one, from a torrent."""
     cid = r"(/ipfs/|ipfs://).*|((Qm|baf)[^\W_]*|[bBfkz][^\W_]{40,})(/.*)?"
     if what.lower().endswith(".torrent") and os.path.isfile(what):
         return False
@@ -250,20 +296,20 @@ def _is_ipfs(what: str) -> bool:
 @guarded
 def play(
     torrent: Annotated[str, typer.Argument(help="A magnet link, or a torrent file.")],
-    into: Annotated[Path, typer.Option(metavar="FOLDER", help="Where it goes.")],
+    into: Annotated[Path, typer.Option(metavar="FOLDER", help="Destination folder.")],
     http: Annotated[
-        str, typer.Option(metavar="HOST:PORT", help="Where a player asks.")
+        str, typer.Option(metavar="HOST:PORT", help="Address to serve the player on.")
     ] = "127.0.0.1:0",
     peer: Annotated[
         list[str] | None,
-        typer.Option(metavar="HOST:PORT", help="Who has it; may be repeated."),
+        typer.Option(metavar="HOST:PORT", help="A peer to download from; repeatable."),
     ] = None,
     bootstrap: Bootstrap = None,
     allow_outside: Outside = False,
 ) -> None:
-    """Get a torrent, and let a player seek in it meanwhile.
+    """Download a torrent while streaming it to a media player.
 
-    Prints the address to open, and goes on serving and seeding until Ctrl-C.
+    Prints the address to open, then serves and seeds until Ctrl-C.
     """
     from p2pkit.cli.torrent import run_get
 
@@ -276,25 +322,33 @@ def play(
 @guarded
 def call(
     protocol: ProtocolName,
-    verb: Annotated[str, typer.Argument(help="Such as put, get or lookup.")],
+    verb: Annotated[
+        str, typer.Argument(help="The method to call, such as put, get or lookup.")
+    ],
     args: Annotated[
         list[str] | None,
-        typer.Argument(help="Keys as hex; bytes as text, or as hex:..."),
+        typer.Argument(help="Its arguments: keys in hex; bytes as text or hex:..."),
     ] = None,
     bootstrap: Bootstrap = None,
     listen: Annotated[
         str | None,
-        typer.Option(metavar="HOST:PORT", help="Own address; else any free port."),
+        typer.Option(
+            metavar="HOST:PORT", help="Address to listen on. Default: any free port."
+        ),
     ] = None,
-    timeout: Annotated[float, typer.Option(help="Seconds until it has failed.")] = 30,
+    timeout: Annotated[float, typer.Option(help="Timeout in seconds.")] = 30,
     stay: Annotated[
-        float, typer.Option(min=0, help="Seconds to stay after it, to be heard.")
+        float,
+        typer.Option(
+            min=0,
+            help="Seconds to stay after the call, so that its messages can spread.",
+        ),
     ] = 0,
     k: BucketSize = None,
     settings: Settings = None,
     allow_outside: Outside = False,
 ) -> None:
-    """Join for a moment, do one verb, print its result as JSON."""
+    """Join an overlay, call one method, and print the result as JSON."""
     from p2pkit.cli.node import NodePlan, run_call
 
     plan = NodePlan.of(protocol, listen, bootstrap, settings, k, allow_outside)
@@ -306,29 +360,37 @@ def call(
 def capture(
     context: typer.Context,
     protocol: Annotated[
-        str | None, typer.Argument(help="Such as kademlia, or FILE.py:Class.")
+        str | None,
+        typer.Argument(help="A protocol such as kademlia, or FILE.py:Class."),
     ] = None,
     verb: Annotated[
-        str | None, typer.Argument(help="What one node is asked to do, such as put.")
+        str | None, typer.Argument(help="A method to call on one node, such as put.")
     ] = None,
-    args: Annotated[list[str] | None, typer.Argument(help="As with call.")] = None,
+    args: Annotated[
+        list[str] | None, typer.Argument(help="Its arguments, as for p2pkit call.")
+    ] = None,
     port: Ports = None,
     out: Out = None,
     seconds: CaptureSeconds = None,
-    nodes: Annotated[int, typer.Option(min=2, max=2000)] = 16,
-    processes: Annotated[int, typer.Option(min=1, max=64)] = 2,
+    nodes: Annotated[int, typer.Option(min=2, max=2000, help="Number of nodes.")] = 16,
+    processes: Annotated[
+        int, typer.Option(min=1, max=64, help="Number of host processes.")
+    ] = 2,
     network: Annotated[
-        str, typer.Option(help="host or private: the latter needs no rights.")
+        str,
+        typer.Option(help="host, or private: a network namespace that needs no root."),
     ] = "host",
-    source: Annotated[str, typer.Option(help="auto, ring, dumpcap or tap.")] = "auto",
+    source: Annotated[
+        str, typer.Option(help="Capture method: auto, ring, dumpcap or tap.")
+    ] = "auto",
     seed: Annotated[int, typer.Option(help="The random seed.")] = 7,
     strict: Strict = False,
     overwrite: Overwrite = False,
 ) -> None:
-    """Capture packets of a cluster, or of what runs already.
+    """Capture the packets of a new cluster or a running program.
 
-    Writes pcapng; prints who captured, and a balance: what the kernel saw and lost,
-    and what the nodes sent and received.
+    Writes pcapng. Prints the capture method, how many packets the kernel saw and
+    dropped, and how many the nodes sent and received.
     """
     from p2pkit.cli import capture as it
 
@@ -361,7 +423,7 @@ def try_seeds(
         bool, typer.Option("--twice", help="Only check that runs are deterministic.")
     ] = False,
 ) -> None:
-    """Test a protocol in deterministic simulation, with injected faults.
+    """Test a protocol in deterministic simulation, with faults.
 
     A failing run is shrunk and saved as an HTML report in the current folder. The exit
     status is 0 only if every seed holds, and 1 if one fails or is inconclusive.
@@ -380,14 +442,14 @@ def try_seeds(
 @guarded
 def examine(
     protocol: Annotated[
-        str, typer.Argument(help="Whose wire: kademlia, swim or gnutella.")
+        str, typer.Argument(help="The protocol to check: kademlia, swim or gnutella.")
     ],
     address: Annotated[str, typer.Argument(metavar="HOST:PORT")],
 ) -> None:
-    """Hold a node here to its specification, message by message.
+    """Test a local node's conformance to its specification.
 
-    Ends with status 1 if it breaks a rule; what is only recommended is a choice of its
-    own.
+    The exit status is 1 if the node breaks a requirement. Departing from a
+    recommendation is not a failure.
     """
     from p2pkit.cli.trials import run_conform
 
@@ -397,9 +459,11 @@ def examine(
 @app.command()
 @guarded
 def doctor(
-    as_json: Annotated[bool, typer.Option("--json", help="A line of JSON.")] = False,
+    as_json: Annotated[
+        bool, typer.Option("--json", help="Print one line of JSON.")
+    ] = False,
 ) -> None:
-    """Tell what works here and what does not, and what to do about it."""
+    """Check which features work here, and how to enable the others."""
     from p2pkit.cli.doctor import run_doctor
 
     run_doctor(as_json=as_json)
@@ -416,30 +480,40 @@ def bench(
     ],
     variant: Annotated[
         str | None,
-        typer.Option(help="Such as push-feedback-counter; else all published ones."),
+        typer.Option(
+            help="A variant such as push-feedback-counter. Default: all published ones."
+        ),
     ] = None,
     sites: Annotated[
-        int | None, typer.Option(min=2, help="How many; else as published.")
+        int | None, typer.Option(min=2, help="Number of nodes. Default: as published.")
     ] = None,
     k: Annotated[
         list[int] | None,
-        typer.Option("--k", min=0, help="May be given again; else as published."),
+        typer.Option(
+            "--k",
+            min=0,
+            help="The experiment's parameter k; repeatable. Default: as published.",
+        ),
     ] = None,
     runs: Annotated[
-        int | None, typer.Option(min=2, help="Runs behind each value.")
+        int | None, typer.Option(min=2, help="Number of runs per value.")
     ] = None,
     seed: Annotated[int | None, typer.Option(help="Seed of the first run.")] = None,
     others: Annotated[
         list[str] | None,
-        typer.Option("--set", metavar="NAME=VALUE", help="Another of its options."),
+        typer.Option(
+            "--set",
+            metavar="NAME=VALUE",
+            help="Set another option of the experiment; repeatable.",
+        ),
     ] = None,
     as_json: Annotated[
-        bool, typer.Option("--json", help="A line of JSON for each value.")
+        bool, typer.Option("--json", help="Print one line of JSON per value.")
     ] = False,
 ) -> None:
-    """Measure a published experiment again, and compare.
+    """Reproduce a published experiment and compare the results.
 
-    A value is given with its 95 % confidence interval, which must meet the gate.
+    Each value has a 95 % confidence interval, which must meet its acceptance criterion.
     """
     from p2pkit.cli.bench import run_bench
 
@@ -452,7 +526,7 @@ app.command()(grade)
 
 
 def _given(context: typer.Context, options: Iterable[str]) -> list[str]:
-    """Return those of some options that stand on the command line."""
+    """Return those of the options that were given on the command line."""
     sources = {one: context.get_parameter_source(one) for one in options}
     return [one for one, at in sources.items() if at and at.name == "COMMANDLINE"]
 

@@ -82,7 +82,7 @@ def grade(
         path_option("--overrides", "FILE", "Table of points and comments set by hand."),
     ] = None,
 ) -> None:
-    """Grade submissions, and write grades and a feedback page for each student.
+    """Grade submissions; write grades and feedback pages.
 
     Reads downloads from Moodle, Canvas, Blackboard, Brightspace, Gradescope and ILIAS.
     Results are added to those already in the output folder, and an interrupted run

@@ -93,7 +93,7 @@ def run_get(
     root, names = parse_path(what)
     contacts = [Multiaddress.parse(one) for one in (*peers, *bootstrap)]
     if not contacts:
-        reason = f"nobody is named who has {root}: add --peer MULTIADDRESS"
+        reason = f"no peer was given to fetch {root} from: add --peer MULTIADDRESS"
         raise LocalProtocolError(reason)
     for one in contacts:
         if not outside:

@@ -101,8 +101,9 @@ def require_loopback(address: Address) -> None:
     """Raise `LocalProtocolError` if an address lies beyond this machine."""
     if not ipaddress.ip_address(address[0]).is_loopback:
         reason = (
-            f"{format_address(address)} is not on this machine's loopback (127.x.y.z "
-            "or ::1): use such an address, or say --allow-outside if you mean it"
+            f"{format_address(address)} is not on this machine's loopback "
+            "(127.x.y.z or ::1): use such an address, or pass --allow-outside "
+            "if you mean it"
         )
         raise LocalProtocolError(reason)
 
@@ -174,7 +175,7 @@ def _node_id(text: str) -> int:
     except ValueError:
         number = -1
     if len(text) != 40 or number < 0:
-        reason = f"{text!r} is no node id: write 40 hexadecimal digits"
+        reason = f"{text!r} is not a node id: write 40 hexadecimal digits"
         raise LocalProtocolError(reason)
     return number
 
@@ -306,7 +307,7 @@ def run_call(
     except (PeerUnreachable, RequestTimeout) as error:
         if plan.bootstrap or addresses:
             raise
-        reason = f"{shown}: nobody could be asked; {_remedy(plan)}"
+        reason = f"{shown}: no peer could be queried; {_remedy(plan)}"
         raise P2PError(reason) from error
     if result is None and _result_of(getattr(plan.protocol_class, verb)) is not NOTHING:
         reason = f"{shown}: nothing was found; {_remedy(plan)}"
@@ -333,7 +334,7 @@ def verb_named(protocol: str, kind: type[Any], verb: str) -> Callable[..., Any]:
     """Return the verb of that name, or say which there are."""
     verbs = [one for one in verbs_of(kind) if one not in OWN and one[:3] != "on_"]
     if verb not in verbs:
-        reason = f"{protocol} has no verb {verb!r}; it has {', '.join(verbs)}"
+        reason = f"{protocol} has no method {verb!r}; it has {', '.join(verbs)}"
         raise LocalProtocolError(reason)
     found: Callable[..., Any] = getattr(kind, verb)
     return found
@@ -355,7 +356,7 @@ def _promised(verb: Callable[..., Any]) -> Any:
 
 def _remedy(plan: NodePlan) -> str:
     if plan.bootstrap:
-        return "look for it by another node, or put it"
+        return "try another bootstrap node, or store it first"
     return "this node was alone: name one to join through with --bootstrap HOST:PORT"
 
 
@@ -396,7 +397,7 @@ def _require_neighbors(protocol: Any, plan: NodePlan) -> None:
     if next(iter(protocol.neighbors()), None) is None:
         asked = ", ".join(format_address(address) for address in plan.bootstrap)
         reason = (
-            f"nobody answered at {asked}: check that a {plan.protocol} node is there"
+            f"no node answered at {asked}: check that a {plan.protocol} node is there"
         )
         raise RequestTimeout(reason)
 
@@ -521,7 +522,7 @@ def _hints(verb: Callable[..., Any]) -> dict[str, Any]:
         return typing.get_type_hints(verb)
     except NameError as error:
         # An annotation that only type checkers import; the verb cannot be called so.
-        reason = f"the verb's annotations cannot be read here: {error}"
+        reason = f"cannot read the method's type annotations: {error}"
         raise LocalProtocolError(reason) from error
 
 
@@ -564,7 +565,7 @@ def _truth(text: str) -> bool:
 def _key(text: str) -> Id:
     digits = text.removeprefix("0x")
     if len(digits) != 40:
-        reason = f"a key or id has 40 hexadecimal digits, and here are {len(digits)}"
+        reason = f"a key or id must have 40 hexadecimal digits, not {len(digits)}"
         raise ValueError(reason)
     return Id.parse(digits)
 
@@ -593,7 +594,7 @@ def settings(kind: type[Any], pairs: Sequence[str]) -> Any:
     for pair in pairs:
         name, equals, text = pair.partition("=")
         if not equals:
-            reason = f"{pair!r} is no setting: write NAME=VALUE, such as k=20"
+            reason = f"{pair!r} is not a setting: write NAME=VALUE, such as k=20"
             raise LocalProtocolError(reason)
         try:
             changes[name] = json.loads(text)

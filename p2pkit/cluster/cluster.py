@@ -237,8 +237,9 @@ class Cluster:
         task = make_task(protocol_class, seed, config, settings, faults, link, options)
         if hidden := [one for one in vars(Node) if is_verb(protocol_class, one)]:
             reason = (
-                f"cluster[0].{hidden[0]} is not the verb of {protocol_class.__name__}, "
-                "but tells of any node: give the verb another name"
+                f"the method {hidden[0]} of {protocol_class.__name__} is "
+                f"hidden by cluster[0].{hidden[0]}, which every node has: "
+                "rename the method"
             )
             warnings.warn(reason, stacklevel=2)
         self._task, self._options = task, options
@@ -350,7 +351,7 @@ class Cluster:
             reason = "a cluster with a topology does not grow: make one with more nodes"
             raise ClusterError(reason)
         if whole("nodes", nodes) < 0:
-            reason = f"nodes are added, not taken away with {nodes}: stop or kill them"
+            reason = f"cannot add {nodes} nodes: to remove nodes, stop or kill them"
             raise ClusterError(reason)
         first = len(self.run.seats)
         require_size(first + nodes, virtual=self.run.is_virtual)
@@ -524,7 +525,10 @@ class Cluster:
             if at_s > self.now():
                 why = f"the run is only at {self.now():g} s; use advance()"
             if not old.is_virtual:
-                why = 'it takes virtual time; make the cluster with carrier="virtual"'
+                why = (
+                    "this requires virtual time; make the cluster with "
+                    'carrier="virtual"'
+                )
             if why:
                 reason = f"cannot rewind to {at_s:g} s: {why}"
                 raise ClusterError(reason)
@@ -826,8 +830,9 @@ class Cluster:
             if seat is None or (in_place and seat.address != disk.address):
                 where = f" at {format_address(disk.address)}" if in_place else ""
                 reason = (
-                    f"{folder} has the disk of {disk.node}{where}, which is no node "
-                    "here: restore it into a cluster like the one that was saved"
+                    f"{folder} has the disk of {disk.node}{where}, which is "
+                    "not a node of this cluster: restore it into a cluster "
+                    "like the one that was saved"
                 )
                 raise ClusterError(reason)
         for disk in disks:
@@ -909,7 +914,7 @@ class Cluster:
         one, two = run.seat_at(a), run.seat_at(b)
         if not run.watching.is_on:
             reason = (
-                "nobody counts what passes between nodes: open a feed with "
+                "traffic between nodes is not being counted: open a feed with "
                 "cluster.frames() first, and keep it open"
             )
             raise ClusterError(reason)

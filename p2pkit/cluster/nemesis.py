@@ -70,7 +70,10 @@ def partition(run: Run, groups: Sequence[Iterable[int]]) -> Installed:
         )
         raise ClusterError(reason) from None
     if sum(map(bool, members)) < 2:
-        reason = "one group alone parts nobody: name the other nodes as a second group"
+        reason = (
+            "a partition needs at least two groups: name the other nodes as a "
+            "second group"
+        )
         raise ClusterError(reason)
     names = Counter(one.name for group in members for one in group)
     twice = sorted(name for name, times in names.items() if times > 1)

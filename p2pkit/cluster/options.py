@@ -192,21 +192,22 @@ def require_protocol(kind: Any) -> None:
         and (issubclass(kind, Protocol) or hasattr(kind, "receive"))
     ):
         reason = (
-            f"{name} is no protocol: give a class such as p2pkit.protocols.Kademlia, "
-            "or one of your own that derives from p2pkit.core.Protocol"
+            f"{name} is not a protocol: give a class such as "
+            "p2pkit.protocols.Kademlia, or one of your own that derives from "
+            "p2pkit.core.Protocol"
         )
         raise ClusterError(reason)
     codec = getattr(kind, "codec", None)
     if codec is None or isinstance(codec, type) or not hasattr(codec, "decode"):
         reason = (
-            f"{name} has no codec: say what its messages look like on the wire, such "
-            "as codec = MsgpackCodec(Hello)"
+            f"{name} has no codec: define the wire format of its messages, "
+            "such as codec = MsgpackCodec(Hello)"
         )
         raise ClusterError(reason)
     if getattr(kind, "receive", Protocol.receive) is Protocol.receive:
         reason = (
-            f"{name} has no receive: say what a node does with a message, in "
-            "def receive(self, sender, message)"
+            f"{name} has no receive: handle incoming messages in def "
+            "receive(self, sender, message)"
         )
         raise ClusterError(reason)
     lacking = [one for one in FACE if not hasattr(kind, one)]
@@ -231,7 +232,7 @@ def require_rules(rules: Iterable[Rule]) -> tuple[Rule, ...]:
     found: tuple[Any, ...] = (rules,) if is_one else tuple(rules)
     for one in found:
         if isinstance(one, type) or not hasattr(one, "judge"):
-            reason = f"{brief(one)} is no fault rule: give one such as Loss(0.1)"
+            reason = f"{brief(one)} is not a fault rule: give one such as Loss(0.1)"
             raise ClusterError(reason)
     return found
 
@@ -267,13 +268,13 @@ def _require_private(carrier: str, bootstrap: Sequence[Any], rest: Any) -> None:
     """Raise `ClusterError` if something else forbids a private network."""
     if carrier == "virtual":
         reason = (
-            "virtual time has no network, so none that is private: leave out "
-            'network= or carrier="virtual"'
+            "a private network requires real sockets: leave out network= or "
+            'carrier="virtual"'
         )
     elif bootstrap:
         reason = (
-            "bootstrap= names peers outside, and no way leads out of a private "
-            "network: start them inside with spawn, or leave out network="
+            "bootstrap= names peers outside, which a private network cannot "
+            "reach: start them inside with spawn, or leave out network="
         )
     elif rest.get("launcher") is not None:
         reason = (
@@ -291,7 +292,10 @@ def _given(
     if topology is None:
         return None
     if bootstrap:
-        reason = "bootstrap= and topology= both say whom nodes join through: give one"
+        reason = (
+            "bootstrap= and topology= both set the contacts that nodes join "
+            "through: give one"
+        )
         raise ClusterError(reason)
     return make_overlay(topology, nodes)
 
@@ -349,9 +353,9 @@ def _require_port(port: Any, kind: Kind, nodes: int) -> int:
         raise ClusterError(reason)
     if kind == "shared" and number + nodes - 1 > MAX_PORT:
         reason = (
-            f"{nodes:,} nodes that share an address take the ports from {number} on, "
-            f"and the last there is, is {MAX_PORT}: give port= at most "
-            f"{MAX_PORT + 1 - nodes}"
+            f"{nodes:,} nodes that share an address need consecutive ports "
+            f"from {number}, but the highest port is {MAX_PORT}: give port= at "
+            f"most {MAX_PORT + 1 - nodes}"
         )
         raise ClusterError(reason)
     return number
@@ -433,8 +437,8 @@ def make_overlay(topology: Topology, nodes: int | None) -> Overlay:
 def _read_graph(source: Any) -> Any:
     if isinstance(source, str | os.PathLike) and not os.path.exists(source):
         reason = (
-            f"there is no topology {brief(os.fspath(source))}, nor a file of that "
-            f"name: say {', '.join(NAMED)}, or give pairs, such as "
+            f"there is no topology {brief(os.fspath(source))}, nor a file of "
+            f"that name: use{', '.join(NAMED)}, or give pairs, such as "
             "core.topologies.regular(64, 4, seed=7)"
         )
         raise ClusterError(reason)

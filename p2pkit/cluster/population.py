@@ -284,7 +284,7 @@ class Population:
     def _protocol(self, name: str) -> Any:
         node = self.nodes[name]
         if node.state == "dead":
-            reason = f"{name} is dead: restart it before you ask it something"
+            reason = f"{name} is dead: restart it before calling it"
             raise ClusterError(reason)
         return node.protocol
 
@@ -380,7 +380,7 @@ class Population:
     @property
     def _on(self) -> Telemetry:
         if self.telemetry is None:
-            reason = "nobody watches this cluster: open a feed with cluster.frames()"
+            reason = "this cluster has no open feed: open one with cluster.frames()"
             raise ClusterError(reason)
         return self.telemetry
 

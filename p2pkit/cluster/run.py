@@ -411,8 +411,9 @@ class Run:
         if not self.carrier.wait(futures, COMMAND_S):
             late = sum(not one.done() for one in futures)
             reason = (
-                f"{late} host processes do not answer: a protocol that never returns "
-                "from a call holds its process; kill its node, or close the cluster"
+                f"{late} host processes do not answer: a protocol that never "
+                "returns from a call blocks its process; kill its node, or "
+                "close the cluster"
             )
             raise RequestTimeout(reason)
         return [
@@ -681,7 +682,7 @@ class Run:
         if not self.carrier.wait([future], timeout_s):
             reason = (
                 f"{what} has not ended after {timeout_s:g} s: allow more with "
-                "timeout_s, or look in the trace for whom it waits"
+                "timeout_s, or check the trace for the peer it is waiting for"
             )
             raise RequestTimeout(reason)
         try:
@@ -893,5 +894,7 @@ def require_verb(protocol_class: type[Any], verb: str) -> None:
     """Raise `UnknownVerb` unless the protocol has this public verb."""
     if not is_verb(protocol_class, verb):
         verbs = ", ".join(verbs_of(protocol_class))
-        reason = f"{protocol_class.__name__} has no verb {brief(verb)}; it has {verbs}"
+        reason = (
+            f"{protocol_class.__name__} has no method {brief(verb)}; it has {verbs}"
+        )
         raise UnknownVerb(reason)

@@ -43,8 +43,9 @@ def parse_address(text: str) -> Address:
         number = -1
     if not 0 <= number <= 0xFFFF:
         reason = (
-            f"{brief(text)} is no address: write HOST:PORT with a numeric host and a "
-            "port from 0 to 65535, such as 127.0.0.1:6881 or [::1]:6881"
+            f"{brief(text)} is not an address: write HOST:PORT with a numeric "
+            "host and a port from 0 to 65535, such as 127.0.0.1:6881 or "
+            "[::1]:6881"
         )
         raise LocalProtocolError(reason)
     return host, number
@@ -184,8 +185,9 @@ class Unconfined(ForbiddenTarget):
 
     def _sentence(self, target: object) -> str:
         return (
-            f"{target} is an attacker and runs only among the nodes of a cluster, "
-            "which hold it back: let it in with cluster.add_attackers(...)"
+            f"{target} is an attacker and runs only among the nodes of a "
+            "cluster, which confines it: add it with "
+            "cluster.add_attackers(...)"
         )
 
 

@@ -116,8 +116,8 @@ class MsgpackCodec:
                 "ran again, also run the protocol's cell again and start a new cluster"
             )
         return (
-            f"{name} is none of this protocol's messages: add it to its codec, which "
-            f"is MsgpackCodec({', '.join(names)})"
+            f"{name} is not one of this protocol's messages: add it to its "
+            f"codec, which is MsgpackCodec({', '.join(names)})"
         )
 
     def _report(self, kind: type, error: str) -> None:
@@ -260,7 +260,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
         try:
             return msgspec.convert(fields, cls)
         except msgspec.ValidationError as error:
-            reason = f"{cls.__name__} does not take that: {error}"
+            reason = f"{cls.__name__} has an invalid setting: {error}"
             raise LocalProtocolError(reason) from error
 
     def fitted(self, *, links: int, one_host: bool) -> Self:

@@ -81,7 +81,7 @@ def erdos_renyi(n: int, odds: float, seed: int | str) -> Links:
        Phys. Rev. E 71 (2005): a draw for each link, and none for each pair.
     """
     if not 0 <= odds <= 1:
-        message = f"odds lie between 0 and 1, not at {odds}"
+        message = f"odds must be a probability from 0 to 1, not {odds}"
         raise ValueError(message)
     rng = random.Random(f"{seed}/erdos-renyi")
     return sorted(_pair(number) for number in _chosen(_size(n), odds, rng))
@@ -130,7 +130,7 @@ def small_world(n: int, degree: int, odds: float, seed: int | str) -> Links:
     """
     if degree % 2 or not 0 <= degree < _size(n) or not 0 <= odds <= 1:
         message = f"a small world of {n} nodes needs an even degree below {n}, not "
-        message += f"{degree}, and odds between 0 and 1, not {odds}"
+        message += f"{degree}, and a probability (odds) from 0 to 1, not {odds}"
         raise ValueError(message)
     rng = random.Random(f"{seed}/small-world")
     links = [(i, (i + j) % n) for j in range(1, degree // 2 + 1) for i in range(n)]

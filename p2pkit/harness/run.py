@@ -434,7 +434,7 @@ class Stage:
             kind = scenario.others.get(act.node, self.protocol)
             if not issubclass(kind, Examined) and not hasattr(kind, act.verb):
                 verbs = ", ".join(verbs_of(kind))
-                reason = f"{kind.__name__} has no verb {act.verb!r}; it has {verbs}"
+                reason = f"{kind.__name__} has no method {act.verb!r}; it has {verbs}"
                 raise LabError(reason)
 
     def _add(self, number: int) -> Any:

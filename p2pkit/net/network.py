@@ -226,8 +226,8 @@ class Network:
                 await ended.wait()
         except TimeoutError as error:
             reason = (
-                f"{operation.verb} has not ended after {limit_s:g} s: allow more, or "
-                "look in the trace for whom it waits"
+                f"{operation.verb} has not ended after {limit_s:g} s: allow "
+                "more time, or check the trace for the peer it is waiting for"
             )
             raise RequestTimeout(reason) from error
         return operation.result

@@ -326,7 +326,7 @@ def _sentence(listen: Address, error: Exception) -> str:
                 "the address to an interface first"
             )
         case errno.EACCES:
-            return f"{where} needs more rights: choose a port from 1024 upward"
+            return f"{where} requires root: choose a port from 1024 upward"
         case errno.EMFILE | errno.ENFILE:
             return (
                 f"no socket is left for {where}: raise the limit of open files "

@@ -373,5 +373,5 @@ def _broken_bucket(bucket: dict[str, Any], own: int, k: int) -> str:
         if not bucket["low"] <= one < bucket["high"]:
             return f"{name} holds {short(one)}, which is not in its range"
     if spares and len(contacts) < k:
-        return f"{name} keeps a spare while it has room for a contact"
+        return f"{name} keeps a spare contact although the bucket is not full"
     return ""

@@ -263,8 +263,9 @@ def hops_of(
 
 
 _NO_PATH = (
-    "no path can be made of a {}: give a record of Finished or of an event with a "
-    "sender, the id of what was told together with the trace, or a window of messages"
+    "no path can be made of a {}: give a record of Finished or of an event "
+    "with a sender, the id of a message together with the trace, or a window "
+    "of messages"
 )
 
 
@@ -387,8 +388,8 @@ def news_of(news: Any, trace: Iterable[Record]) -> list[Hearing]:
     if not found:
         shown = news.hex() if isinstance(news, bytes) else news
         reason = (
-            f"nobody told of {shown}: the trace has no event with a sender that is "
-            "about that id; give trace=cluster.trace, after it has spread"
+            f"no node sent {shown}: the trace has no event with a sender that "
+            "is about that id; give trace=cluster.trace, after it has spread"
         )
         raise LocalProtocolError(reason)
     return found

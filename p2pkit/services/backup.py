@@ -126,7 +126,7 @@ def _manifest(path: Path) -> _Manifest:
             raise BackupError(reason)
         return msgspec.json.decode(text, type=_Manifest)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        reason = f"{path} is damaged ({error}): mend it, or use another backup"
+        reason = f"{path} is damaged ({error}): repair it, or use another backup"
         raise BackupError(reason) from error
 
 

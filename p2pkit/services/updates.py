@@ -159,7 +159,7 @@ class Mirror:
         match [one for one in request.path.split("/") if one not in ("", ".")]:
             case []:
                 names = [one.name for one in await self._entries()]
-                return text(200, "\n".join(names) or "nobody shares a package yet")
+                return text(200, "\n".join(names) or ("no peer shares a package yet"))
             case ["simple", *project] if len(project) < 2:
                 return await self._simple(request, indexes.normalized("".join(project)))
             case ["Release"]:
@@ -201,7 +201,13 @@ class Mirror:
         elif files := [x for x in entries if indexes.project_of(x.name) == project]:
             page = indexes.project_page(project, files, form)
         else:
-            return text(404, f"nobody offers {brief(project)}: /simple/ lists what is")
+            return text(
+                404,
+                (
+                    f"no peer offers {brief(project)}: /simple/ lists the available "
+                    "projects"
+                ),
+            )
         return Response(
             200, page.encode(), (("Content-Type", form), ("Vary", "Accept"))
         )

@@ -178,8 +178,9 @@ class Simulation:
         self._go(until_s, lambda: operation.done)
         if not operation.done:
             reason = (
-                f"{operation.verb} has not ended after {limit_s:g} s of virtual time: "
-                "allow more, or look in the trace for whom it waits"
+                f"{operation.verb} has not ended after {limit_s:g} s of "
+                "virtual time: allow more time, or check the trace for the "
+                "peer it is waiting for"
             )
             raise RequestTimeout(reason)
         return operation.result

@@ -132,7 +132,7 @@ def test_a_clock_that_runs_fast_has_its_timers_ring_early(carrier: str) -> None:
         ((1.0, "kill"), "kill takes a node"),
         ((1.0, "loss", 2.0), "a number from 0 to 1"),
         ((1.0, "explode"), "unknown action 'explode': use call, kill"),
-        ((1.0, "call", 0, "fly"), "no verb 'fly'"),
+        ((1.0, "call", 0, "fly"), "no method 'fly'"),
         ((1.0, "call", 0, "ping"), "missing a required argument"),
     ],
 )

@@ -90,7 +90,7 @@ def test_a_call_that_was_given_up_does_not_disturb_later_ones(cluster: Cluster) 
 
 
 def test_an_unknown_verb_lists_those_there_are(cluster: Cluster) -> None:
-    with pytest.raises(ClusterError, match=r"no verb 'receive'; it has .*note, ping"):
+    with pytest.raises(ClusterError, match=r"no method 'receive'; it has .*note, ping"):
         cluster[0].receive(("127.0.0.1", 1), b"")
     assert not hasattr(cluster[0], "_asked")
 
@@ -317,9 +317,9 @@ def test_settings_are_checked_before_anything_starts(carrier: str) -> None:
         Cluster(Pinger, nodes=0, carrier=carrier)
     with pytest.raises(ClusterError, match="2 nodes run in 1 to 2 processes"):
         Cluster(Pinger, nodes=2, processes=3, carrier=carrier)
-    with pytest.raises(ClusterError, match="is no protocol"):
+    with pytest.raises(ClusterError, match="is not a protocol"):
         Cluster(int, carrier=carrier)
-    with pytest.raises(ClusterError, match="is no fault rule"):
+    with pytest.raises(ClusterError, match="is not a fault rule"):
         Cluster(Pinger, carrier=carrier, faults=[Loss])
 
 

@@ -73,7 +73,7 @@ def test_a_node_that_was_told_nothing_that_it_answers_gives_none(cluster: Any) -
 
 
 def test_without_saying_whom_nobody_is_asked(cluster: Any) -> None:
-    with pytest.raises(ClusterError, match="say whom"):
+    with pytest.raises(ClusterError, match="name the destination node"):
         cluster.sr1(ping())
 
 

@@ -60,7 +60,7 @@ raise SystemExit(7)
         ({"workers": 0}, "workers is a number above 0"),
         ({"silence_s": "long"}, "silence_s is a number above 0"),
         ({"listen": "0.0.0.0"}, "the one IPv4 address"),
-        ({"listen": "my laptop"}, "is no address"),
+        ({"listen": "my laptop"}, "is not an address"),
     ],
 )
 def test_a_launcher_refuses_what_makes_no_sense(options: Any, said: str) -> None:

@@ -55,7 +55,7 @@ def test_a_refusal_of_the_system_itself_is_told() -> None:
 @pytest.mark.parametrize(
     ("arguments", "sentence"),
     [
-        ({"carrier": "virtual"}, "virtual time has no network"),
+        ({"carrier": "virtual"}, "requires real sockets"),
         ({"bootstrap": ["127.0.0.1:1"]}, "bootstrap= names peers outside"),
         ({"launcher": object()}, "made by the launcher of this machine"),
         ({"network": "mine"}, "network is one of host, private, not 'mine'"),

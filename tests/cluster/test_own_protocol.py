@@ -135,7 +135,7 @@ def test_a_node_that_cannot_tell_of_itself_has_crashed(kind, sentence, carrier):
 
 def test_a_message_that_nobody_could_read_names_its_codec(cluster):
     with pytest.raises(
-        LocalProtocolError, match=r"Bye is none of.*MsgpackCodec\(Hello"
+        LocalProtocolError, match=r"Bye is not one of.*MsgpackCodec\(Hello"
     ):
         cluster[1].leave()
 
@@ -143,10 +143,10 @@ def test_a_message_that_nobody_could_read_names_its_codec(cluster):
 @pytest.mark.parametrize(
     ("kind", "sentence"),
     [
-        (Mute, r"Mute has no receive: say .* def receive\(self, sender, message\)"),
+        (Mute, r"Mute has no receive: handle .* def receive\(self, sender, message\)"),
         (Wordless, r"Wordless has no codec: .* codec = MsgpackCodec\(Hello\)"),
         (Bare, "Bare has no Config, carrier, .*: derive it from p2pkit.core.Protocol"),
-        (Greeter(None), "is no protocol: give a class"),
+        (Greeter(None), "is not a protocol: give a class"),
     ],
 )
 def test_what_a_class_lacks_is_one_sentence(kind, sentence):
@@ -165,7 +165,7 @@ def test_a_verb_that_a_handle_hides_is_told():
             return "sunny"
 
     with pytest.warns(
-        UserWarning, match=r"cluster\[0\].state is not the verb of Weather"
+        UserWarning, match=r"state of Weather is hidden by cluster\[0\].state"
     ):
         Cluster(Weather, 2)
 
@@ -182,7 +182,7 @@ def test_what_cannot_be_sent_to_other_processes_is_told():
     ("arguments", "sentence"),
     [
         ({"link": 0.1}, r"link is a Link, such as Link\(loss=0.1\), not 0.1"),
-        ({"faults": 0.1}, r"0.1 is no fault rule: give one such as Loss\(0.1\)"),
+        ({"faults": 0.1}, r"0.1 is not a fault rule: give one such as Loss\(0.1\)"),
         ({"topology": ["ab"]}, "a topology is a name, .* pairs of nodes"),
         ({"config": {"k": 3}}, "config is a Settings, not {'k': 3}"),
         ({"timeout_s": -1}, "timeout_s is a number of seconds, such as 2.5, not -1"),

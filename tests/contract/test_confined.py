@@ -111,5 +111,5 @@ def test_a_strangers_stream_is_cut_when_attackers_come_in(bench, talker):
 
 
 def test_a_refusal_is_a_sentence_that_says_what_to_do(bench):
-    with pytest.raises(P2PError, match=r"let it in with cluster\.add_attackers"):
+    with pytest.raises(P2PError, match=r"add it with cluster\.add_attackers"):
         bench.add("n00", Villain)

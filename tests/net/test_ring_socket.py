@@ -107,5 +107,5 @@ def test_a_ring_that_is_too_small_says_what_it_lost(
 
 
 def test_a_ring_does_not_send(ring: RingSocket) -> None:
-    with pytest.raises(OSError, match="a ring hears and does not send"):
+    with pytest.raises(OSError, match="a ring socket can only receive"):
         ring.send(IP() / UDP())

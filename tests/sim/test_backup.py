@@ -88,7 +88,7 @@ def test_any_other_protocol_gets_its_disks_back_node_by_node(tmp_path):
         new.restore(tmp_path)
 
         assert new[2].get(b"k") == (b"v",)
-        with pytest.raises(P2PError, match="n02, which is no node here"):
+        with pytest.raises(P2PError, match="n02, which is not a node of this cluster"):
             small.restore(tmp_path)
 
 

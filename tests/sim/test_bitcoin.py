@@ -142,7 +142,7 @@ def test_another_magic_is_named_as_the_cause():
         ("mine_every", [float("nan")], "0 for never"),
         ("pay", [Wallet("bob").address, 0.5], "whole satoshis"),
         ("pay", [Wallet("bob").address, COIN], "can spend 0 satoshis"),
-        ("balance", ["bob"], "no address"),
+        ("balance", ["bob"], "not an address"),
         ("confirmations", ["abc"], "no txid"),
     ],
 )

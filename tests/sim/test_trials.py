@@ -242,10 +242,10 @@ def misspelling(rng):
 @pytest.mark.parametrize(
     ("given", "sentence"),
     [
-        ({"calls": misspelling}, "no verb 'wrte'"),
+        ({"calls": misspelling}, "no method 'wrte'"),
         ({"calls": ["read"]}, "a trial needs calls such as"),
         ({"calls": {"write": 5}}, "drawn by a function of rng, not 5"),
-        ({"claims": [linearizable(Register(read="get"))]}, "no verb 'get'"),
+        ({"claims": [linearizable(Register(read="get"))]}, "no method 'get'"),
         ({"claims": [linearizable]}, "linearizable makes a property"),
         ({"chaos": {"kill": 1}}, "chaos must be a Chaos"),
         ({"rate_hz": "3"}, "rate_hz must be"),
@@ -328,7 +328,7 @@ def test_a_restarted_node_keeps_its_key_and_repeats_no_nonce():
     ("wrong", "said"),
     [
         ({"acts": (Act(1.0, 3, "read"),)}, "no node 3 for Act"),
-        ({"acts": (Act(1.0, 0, "raed"),)}, "no verb 'raed'; it has .*read"),
+        ({"acts": (Act(1.0, 0, "raed"),)}, "no method 'raed'; it has .*read"),
         ({"fates": (Fate(1.0, 7, "kill"),)}, "no node 7 for Fate"),
         ({"fates": (Fate(1.0, 0, "burn"),)}, "unknown fault 'burn'"),
         ({"cuts": (Cut(1.0, 2.0, ((0,), (4,))),)}, "no node 4 for Cut"),

@@ -62,7 +62,7 @@ def serve(
         agent.tell("hello", ip)
         if not dealer.poll(int(DIAL_S * 1000)):
             reason = (
-                f"nobody answers at {handover.endpoint}: give the launcher a "
+                f"no response from {handover.endpoint}: give the launcher a "
                 'listen="HOST:PORT" of your machine that workers can reach'
             )
             raise ControlLost(reason)

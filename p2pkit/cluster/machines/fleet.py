@@ -126,8 +126,9 @@ class Fleet:
             router.bind(f"tcp://{format_address(self._listen)}")
         except zmq.ZMQError as error:
             reason = (
-                f"nobody can dial in at {format_address(self._listen)} "
-                f"({zmq.strerror(error.errno or 0)}): give the launcher another listen="
+                f"cannot listen for workers on {format_address(self._listen)} "
+                f"({zmq.strerror(error.errno or 0)}): give the launcher "
+                "another listen="
             )
             raise SpawnFailed(reason) from error
         return router.get_string(zmq.LAST_ENDPOINT)
@@ -183,8 +184,9 @@ class Fleet:
     def spawn(self) -> Future[Channel]:
         """Raise `ClusterError`: agents start nothing but hosts."""
         reason = (
-            "a cluster over many machines starts no foreign programs: start it "
-            "yourself, and let it join through one of cluster.addresses"
+            "a cluster over many machines cannot spawn external programs: "
+            "start it yourself, and let it join through one of "
+            "cluster.addresses"
         )
         raise ClusterError(reason)
 

@@ -44,7 +44,10 @@ def admit(
     Raises `ClusterError` if this cluster takes none, or an argument makes no sense.
     """
     if options.is_given:
-        reason = "a cluster with a topology does not grow, so nobody attacks it"
+        reason = (
+            "a cluster with a topology does not grow, so attackers cannot be "
+            "added: leave out topology="
+        )
         raise ClusterError(reason)
     if options.outside:
         reason = (
@@ -218,7 +221,7 @@ def require_private(cluster: Cluster) -> None:
 def address_of(cluster: Cluster, node: int | None) -> Address:
     """Return where a node listens; raise `ClusterError` if none is named."""
     if node is None:
-        reason = "say whom: cluster.sr1(message, node=3)"
+        reason = "name the destination node: cluster.sr1(message, node=3)"
         raise ClusterError(reason)
     return cluster.run.seat_at(node).address
 

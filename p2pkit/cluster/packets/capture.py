@@ -521,7 +521,7 @@ def open_source(wanted: Assignment, name: str) -> Source:
             if refusals:
                 source.why = "; ".join(refusals)
             return source
-    reason = f"nobody can capture here: {'; '.join(refusals)}"
+    reason = f"no capture method works here: {'; '.join(refusals)}"
     raise CaptureError(reason)
 
 

@@ -226,8 +226,8 @@ class SpawnLauncher:
     def spawn(self) -> Future[Channel]:
         """Raise `ClusterError`: nobody would end the program with its cluster."""
         reason = (
-            "foreign programs are started where processes can be forked, so on Linux "
-            "and macOS: start it yourself, it can join a cluster on this machine"
+            "spawning external programs requires fork (Linux or macOS): start "
+            "the program yourself; it can join a cluster on this machine"
         )
         raise ClusterError(reason)
 

@@ -262,7 +262,7 @@ def socket_refused(family: int, error: OSError) -> TransportError:
     sentence = f"no {what} here: {error.strerror or error}"
     if error.errno in (errno.EPERM, errno.EACCES):
         sentence += (
-            ". It takes rights on this machine, and none in a cluster with "
+            ". This requires root or CAP_NET_RAW, except in a cluster with "
             'network="private": see p2pkit doctor'
         )
     return TransportError(sentence)

@@ -104,7 +104,7 @@ class Spawned:
         self._until(lambda: self.pid or self._returncode is not None, START_S)
         if not self.pid:
             self.close()
-            why = self._failure or f"nothing was heard of it in {START_S:g} s"
+            why = self._failure or (f"no response within {START_S:g} s")
             reason = f"{argv[0]} did not start: {why}"
             raise SpawnFailed(reason)
 

@@ -85,8 +85,8 @@ def _packet_socket() -> socket.socket:
         return open_socket(family, socket.SOCK_RAW)
     except OSError as error:
         reason = (
-            f"packet socket refused: {error.strerror}. What runs already can only be "
-            "captured with rights; a cluster of its own can without, as in "
-            "p2pkit capture kademlia"
+            f"packet socket refused: {error.strerror}. Capturing a running "
+            "program requires root or CAP_NET_RAW; a new cluster does not, as "
+            "in p2pkit capture kademlia"
         )
         raise CaptureError(reason) from error

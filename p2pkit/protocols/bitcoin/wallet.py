@@ -101,8 +101,8 @@ def lock_of(address: str) -> bytes:
     if lock := _from_base58(text) or _from_bech32(text.lower()):
         return lock
     reason = (
-        f"{brief(address)} is no address on regtest, or is mistyped: take what the "
-        "payee's verb wallet_address, or bitcoind's getnewaddress, returns"
+        f"{brief(address)} is not an address on regtest, or is mistyped: use "
+        "the result of the payee's wallet_address or bitcoind's getnewaddress"
     )
     raise LocalProtocolError(reason)
 

@@ -319,8 +319,8 @@ class Shelf:
         is_new = name not in self.files
         if len(data) > MAX_FILE_BYTES or (is_new and len(self.files) >= max_files):
             reason = (
-                f"a peer shares up to {max_files:,} files of up to {MAX_FILE_BYTES:,} "
-                f"bytes: {brief(name)} has no room"
+                f"a peer shares up to {max_files:,} files of up to "
+                f"{MAX_FILE_BYTES:,} bytes: {brief(name)} exceeds that limit"
             )
             raise LocalProtocolError(reason)
         self.files[name] = bytes(data)

@@ -208,8 +208,9 @@ class LookupFailed(P2PError):
 
     def __init__(self, key: int, id_bits: int) -> None:
         super().__init__(
-            f"no way leads to {short(key, id_bits)}: every peer on it was dead; wait "
-            "for the ring to mend, or see with check.ring(cluster) where it is broken"
+            f"no route to {short(key, id_bits)}: every peer on it was dead; "
+            "wait for the ring to stabilize, or see with check.ring(cluster) "
+            "where it is broken"
         )
 
 

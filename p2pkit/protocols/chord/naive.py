@@ -78,7 +78,9 @@ class NaiveChord(RingNode):
 
         def found(owner: Contact | None) -> None:
             if owner is None:
-                operation.fail(PeerUnreachable("nobody answers: join through another"))
+                operation.fail(
+                    PeerUnreachable("no contact answers: join through another")
+                )
                 return
             self.successor = owner
             self.ctx.emit(Joined(1))

@@ -79,8 +79,8 @@ class Library:
             raise LocalProtocolError(reason)
         if len(data) > MAX_FILE_BYTES or len(self.files) >= MAX_FILES:
             reason = (
-                f"a library has up to {MAX_FILES:,} files of up to {MAX_FILE_BYTES:,} "
-                f"bytes: {brief(name)} has no room in it"
+                f"a library has up to {MAX_FILES:,} files of up to "
+                f"{MAX_FILE_BYTES:,} bytes: {brief(name)} exceeds that limit"
             )
             raise LocalProtocolError(reason)
         shared = SharedFile(self._next, name, bytes(data), sha1(data).digest())

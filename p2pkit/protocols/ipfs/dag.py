@@ -64,8 +64,8 @@ class Blocks:
             raise ContentError(reason)
         if self.size_bytes + len(block) > self.max_bytes:
             reason = (
-                f"the store is full at {self.max_bytes:,} bytes: raise max_bytes or, "
-                "if it is on a disk, make room there"
+                f"the store is full at {self.max_bytes:,} bytes: raise "
+                "max_bytes or, if it is on a disk, free some space"
             )
             raise StoreFull(reason)
         self._write(cid, block)
@@ -91,7 +91,7 @@ class Extent(NamedTuple):
 
     def require_bounded(self, root: Cid, max_bytes: int = 0) -> None:
         if self.size > max_bytes:
-            why = f"it claims {self.size:,} bytes, and there is room for {max_bytes:,}"
+            why = f"it claims {self.size:,} bytes, and the limit is {max_bytes:,}"
         elif self.links > MAX_LINKS:
             why = f"it has more than {MAX_LINKS:,} links"
         elif self.depth > MAX_DEPTH:

@@ -90,7 +90,7 @@ class Trees:
     def unsubscribe(self, topic: str) -> None:
         """Want a topic no more; its tree is left at its next message."""
         if topic == EVERYBODY:
-            reason = "a broadcast is for everybody: only a topic can be unsubscribed"
+            reason = "a broadcast goes to all nodes: only a topic can be unsubscribed"
             raise LocalProtocolError(reason)
         self.topics.pop(topic, None)
 

@@ -210,7 +210,7 @@ class Members:
                 break
         if not answered and (silent := [one for one in contacts if one != self.me]):
             where = ", ".join(map(format_address, silent))
-            reason = f"nobody answered at {where}: check that a node is there"
+            reason = f"no node answered at {where}: check that a node is there"
             raise PeerUnreachable(reason)
         self.ctx.emit(Joined(len(answered)))
 

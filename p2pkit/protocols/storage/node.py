@@ -67,8 +67,9 @@ class Storage(members.Member):
         yield from holders.fill(value)
         if holders.count() < (needed := self.config.w or self.config.n):
             reason = (
-                f"only {holders.count()} of {needed} fragments found a node of their "
-                "own that is up and has room: add nodes, or lower n or w"
+                f"only {holders.count()} of {needed} fragments found a node of "
+                "their own that is up and has free space: add nodes, or lower "
+                "n or w"
             )
             raise RequestTimeout(reason)
         return Id.from_bytes(holders.key)

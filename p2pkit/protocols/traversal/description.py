@@ -128,8 +128,10 @@ def _behind_nats(nodes: int) -> dict[str, Any]:
 DESCRIPTIONS = {
     Turn: Description(
         title="STUN and TURN server",
-        summary="It tells clients their public address and relays for those that have "
-        "its password.",
+        summary=(
+            "It reports to clients their public address and relays for those that "
+            "have its password."
+        ),
         hints=(
             "Select a node and discover its public address.",
             "Select the server to see its allocations.",

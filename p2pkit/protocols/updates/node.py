@@ -352,7 +352,7 @@ class Updates(HyParView):
         trust = self.spreading.trust
         if name in trust.files:
             return trust.files[name]
-        reason = f"nobody is known to offer {brief(name)}: refresh tells what there is"
+        reason = f"no known peer offers {brief(name)}: refresh lists what is available"
         if name in trust.disputed:
             peers = ", ".join(map(format_address, trust.disputed[name]))
             reason = (

@@ -134,7 +134,7 @@ class Vivaldi(Rounds):
     def _met(self, address: Address) -> Met:
         if address not in self.met:
             name = format_address(address)
-            reason = f"{name} has not told us where it is: measure({address!r}) first"
+            reason = f"the coordinate of {name} is unknown: measure({address!r}) first"
             raise LocalProtocolError(reason)
         return self.met[address]
 

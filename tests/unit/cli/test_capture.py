@@ -81,7 +81,7 @@ def test_what_runs_already_is_captured_by_its_port(out):
         ([], "name a protocol, such as p2pkit capture kademlia, or the ports"),
         (["kademlia", "--port", "6881"], "name a protocol, such as p2pkit capture"),
         (["kademlla"], "there is no protocol 'kademlla'; do you mean kademlia?"),
-        (["kademlia", "putt"], "kademlia has no verb 'putt'; it has announce,"),
+        (["kademlia", "putt"], "kademlia has no method 'putt'; it has announce,"),
         (["--port", "6881", "--source", "tap"], "--source tap is for clusters: what"),
         (
             ["--port", "6881", "--network", "private", "--strict"],
@@ -138,6 +138,6 @@ def test_without_rights_what_runs_already_cannot_be_captured_and_that_is_said(
 
     assert run.returncode == 1
     assert run.stdout.startswith(
-        "p2pkit: packet socket refused: Operation not permitted. What runs already"
+        "p2pkit: packet socket refused: Operation not permitted. Capturing a running"
     )
     assert not (ordinary_user.home / "a.pcapng").exists()

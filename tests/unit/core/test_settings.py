@@ -28,7 +28,9 @@ def test_a_setting_that_does_not_exist_is_refused_with_those_that_do():
 
 
 def test_a_value_of_the_wrong_type_is_refused_by_name():
-    with pytest.raises(LocalProtocolError, match=r"Speed does not take that.*limit"):
+    with pytest.raises(
+        LocalProtocolError, match=r"Speed has an invalid setting.*limit"
+    ):
         Speed.of(limit="many")
 
 

@@ -84,7 +84,7 @@ def test_ideal_buckets_keep_every_rule(cluster):
             lambda own, table: table[0]["contacts"].extend(table[0]["replacements"]),
             "more than k",
         ),
-        (lambda own, table: table[0]["contacts"].pop(), "has room for a contact"),
+        (lambda own, table: table[0]["contacts"].pop(), "the bucket is not full"),
     ],
 )
 def test_a_broken_bucket_rule_is_named_with_its_node(cluster, spoil, sentence):

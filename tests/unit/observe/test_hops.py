@@ -112,7 +112,7 @@ def test_news_of_one_moment_is_in_order_of_hops():
 
 
 def test_news_that_nobody_told_is_a_sentence():
-    with pytest.raises(LocalProtocolError, match="nobody told of 78"):
+    with pytest.raises(LocalProtocolError, match="no node sent 78"):
         hops_of(b"x", RUMOR)
 
 

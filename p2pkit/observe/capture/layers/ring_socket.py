@@ -83,7 +83,7 @@ class RingSocket(SuperSocket):
 
         Raises `OSError` always.
         """
-        reason = "a ring hears and does not send: use cluster.send_packet(...)"
+        reason = "a ring socket can only receive: use cluster.send_packet(...)"
         raise OSError(reason)
 
     def stats(self) -> Seen:

@@ -119,7 +119,7 @@ def test_all_subsidies_add_up_to_just_under_21_million():
 def test_an_address_gives_its_lock_and_any_typo_a_sentence(address, lock):
     assert lock_of(f" {address}\r\n").hex() == lock
     for at, letter in enumerate(address):
-        with pytest.raises(LocalProtocolError, match="no address"):
+        with pytest.raises(LocalProtocolError, match="not an address"):
             lock_of(address[:at] + "zq"[letter == "z"] + address[at + 1 :])
 
 

@@ -97,5 +97,5 @@ def test_an_id_is_the_first_bits_of_the_hash_of_the_address():
 def test_settings_have_bounds():
     outside = {"id_bits": 2, "successors": 21, "virtual_nodes": 65, "lookup": "x"}
     for name, value in outside.items():
-        with pytest.raises(LocalProtocolError, match="does not take that"):
+        with pytest.raises(LocalProtocolError, match="has an invalid setting"):
             ChordConfig.of(**{name: value})

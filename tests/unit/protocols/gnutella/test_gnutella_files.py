@@ -384,7 +384,7 @@ def test_a_library_is_bounded() -> None:
     for number in range(MAX_FILES):
         library.add(f"f{number}")
 
-    with pytest.raises(LocalProtocolError, match="has no room"):
+    with pytest.raises(LocalProtocolError, match="exceeds that limit"):
         library.add("one more")
     for name in ("...", "two\nlines", "x" * 256, "a\0b"):
         with pytest.raises(LocalProtocolError, match="is no name"):

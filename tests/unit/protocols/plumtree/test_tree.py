@@ -145,7 +145,7 @@ def test_whoever_left_is_neither_sent_to_nor_told_until_its_time_is_over(bench):
 
 
 def test_a_broadcast_cannot_be_unsubscribed(bench):
-    with pytest.raises(LocalProtocolError, match="for everybody"):
+    with pytest.raises(LocalProtocolError, match="goes to all nodes"):
         bench.node.unsubscribe("")
 
 

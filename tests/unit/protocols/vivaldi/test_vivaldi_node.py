@@ -113,7 +113,7 @@ def test_distances_come_near_the_round_trips_and_order_the_peers(one):
 
 
 def test_of_a_peer_that_was_not_met_nothing_is_foretold(one):
-    with pytest.raises(LocalProtocolError, match=r"127\.9\.0\.1:7000 has not told"):
+    with pytest.raises(LocalProtocolError, match=r"127\.9\.0\.1:7000 is unknown"):
         one.node.distance(A)
 
 
