@@ -192,11 +192,15 @@ def verify(
             min=0, max=10_000, help="Extra students to try the solution with."
         ),
     ] = 0,
+    mutants: Annotated[
+        bool, typer.Option(help="Also test mutants of the solution.")
+    ] = True,
 ) -> None:
     """Test that the checks of labs give the right points.
 
     The solution must earn everything, the stub nothing, and each wrong answer must lose
-    exactly the points that its file lists.
+    exactly the points that its file lists. Each mutant, the solution with one small
+    change, must lose points or be listed in the lab's equivalent.toml.
     """
     from p2pkit.classroom.lab_files import Course
     from p2pkit.classroom.lab_files.verify import sound_cases, trials_of
@@ -209,7 +213,7 @@ def verify(
     for slug in chosen:
         with explained(f"cannot read the source of {slug}"):  # once, not in each trial
             sound_cases(found.source(slug), find(slug))
-    trials = trials_of(found, chosen, students)
+    trials = trials_of(found, chosen, students, mutants=mutants)
     proofs = [_reported(one) for one in proofs_of(trials, jobs)]
     wrong = sum(bool(proof.problems) for proof in proofs)
     if wrong:
@@ -219,8 +223,8 @@ def verify(
 
 def _reported(proof: Proof) -> Proof:
     """Print a trial as soon as it has ended."""
-    points = sum(proof.points.values())
-    say(f"{'FAIL' if proof.problems else 'ok  '} {proof.trial}: {points:g} points")
+    result = proof.summary or f"{sum(proof.points.values()):g} points"
+    say(f"{'FAIL' if proof.problems else 'ok  '} {proof.trial}: {result}")
     for problem in proof.problems:
         say(f"      {problem}")
     return proof

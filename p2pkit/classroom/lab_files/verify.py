@@ -1,8 +1,8 @@
 """Verify: prove that a lab judges as it should.
 
-Its solution passes every check, seen and hidden. Its stub earns nothing at any check,
-nor does who inherits, imports or guesses what is asked for. Each wrong answer loses
-exactly the points that its file says.
+Its solution passes every check, visible and hidden. Its stub earns nothing, nor does
+inheriting, importing or guessing. Each wrong answer loses exactly the points that its
+file lists, and each mutant of the solution loses some.
 """
 
 from __future__ import annotations
@@ -24,6 +24,12 @@ from typing import Any
 
 import msgspec
 
+from p2pkit.classroom.lab_files.mutants import (
+    EQUIVALENT,
+    mutants_of,
+    read_equivalent,
+    survivors,
+)
 from p2pkit.classroom.lab_files.release import (
     Course,
     HiddenCase,
@@ -37,7 +43,7 @@ from p2pkit.classroom.lab_files.release import (
     run_here,
 )
 from p2pkit.classroom.lab_files.tables import text_of
-from p2pkit.classroom.labs.check import Check, earned
+from p2pkit.classroom.labs.check import Case, Check, earned
 from p2pkit.classroom.labs.lab import (
     GENERIC,
     MOST_GUESSES,
@@ -53,7 +59,7 @@ from p2pkit.harness import LocalSubject, Subject, Verdict
 from p2pkit.harness.subject import watched
 
 HASH_SEED = "PYTHONHASHSEED"
-SOLUTION, STUB, NO_WORK = "solution", "stub", "without work"
+SOLUTION, STUB, NO_WORK, MUTANTS = "solution", "stub", "without work", "mutants"
 
 STUDENTS = ("", "ada", "grace")
 """Whose parameters and seeds the solution must get along with."""
@@ -65,7 +71,7 @@ class Trial:
 
     root: Path  # folder of the course
     slug: str  # which lab
-    # ``solution``, ``stub``, ``without work``, or the name of a wrong answer
+    # ``solution``, ``stub``, ``without work``, ``mutants``, or a wrong answer's name
     what: str
     student: str = ""  # whose parameters and seeds
 
@@ -82,15 +88,20 @@ class Proof:
     points: dict[str, float]  # earned, by check
     # What is not as it should be, in sentences; empty if all is well
     problems: tuple[str, ...]
+    summary: str = ""  # the result, where it is not a number of points
 
 
 def trials_of(
-    course: Course, chosen: Iterable[str], more_students: int = 0
+    course: Course,
+    chosen: Iterable[str],
+    more_students: int = 0,
+    *,
+    mutants: bool = True,
 ) -> list[Trial]:
     """Return all that must be tried for some labs of a course.
 
     `course`: where they are. `chosen`: which labs. `more_students`: how many besides
-    `STUDENTS` the solution must get along with.
+    `STUDENTS` the solution must pass for. `mutants`: whether to test mutants too.
     """
     students = [*STUDENTS, *(f"student{n}" for n in range(1, more_students + 1))]
     trials = []
@@ -99,6 +110,7 @@ def trials_of(
         trials += [Trial(course.root, slug, one) for one in (STUB, NO_WORK)]
         wrong = course.wrong_paths(slug)
         trials += [Trial(course.root, slug, path.stem) for path in wrong]
+        trials += [Trial(course.root, slug, MUTANTS)] if mutants else []
     return trials
 
 
@@ -159,6 +171,8 @@ def _proved(trial: Trial) -> Proof:
     hidden = sound_cases(source, lab)
     if trial.what == NO_WORK:
         return Proof(trial, {}, tuple(_unearned(source, lab, hidden)))
+    if trial.what == MUTANTS:
+        return _mutated(trial, source, lab, hidden)
     plan = _plan(course, source, trial, lab)
     namespace, problems = _run(plan.notebook)
     if trial.what != SOLUTION:
@@ -171,6 +185,28 @@ def _proved(trial: Trial) -> Proof:
     }  # fmt: skip
     problems += _compared(lab, points, plan.should_lose)
     return Proof(trial, points, tuple(problems))
+
+
+def _mutated(
+    trial: Trial, source: Any, lab: Lab, hidden: dict[str, list[HiddenCase]]
+) -> Proof:
+    path = Course(trial.root).source_path(lab.slug).with_name(EQUIVALENT)
+    listed, mutants = read_equivalent(path), list(mutants_of(source))
+    cases = [(x, case) for x in lab for case in _cases(lab, x, "", hidden[x.id])]
+    tested = [one for one in mutants if one.name not in listed]
+    left = list(survivors(source, lab, cases, tested))
+    problems = [f'this mutant keeps full points: "{one.name}"' for one in left]
+    if left:
+        problems.append(f'check for each, or add "MUTANT" = "reason" to {path}')
+    problems += [
+        f'{path} lists "{name}", which is not a mutant of the solution: remove it'
+        for name in sorted(listed.keys() - {one.name for one in mutants})
+    ]
+    summary = (
+        f"{len(tested) - len(left)} of {len(tested)} lose points, "
+        f"{len(mutants) - len(tested)} more are listed as equivalent"
+    )
+    return Proof(trial, {}, tuple(problems), summary)
 
 
 def _run(notebook: Any) -> tuple[dict[str, Any], list[str]]:
@@ -228,17 +264,24 @@ def points_of(
     secret: str = "",
 ) -> float:
     """Return the points that a subject earns at a check, in cases seen and hidden."""
-    ticket = ticket_of(student, secret)
-    hidden_ticket = hidden_ticket_of(student, secret)
-    cases = [lab.case(check.id, ticket)]
-    cases += [lab.case(check.id, ticket, hidden_ticket, one.given) for one in hidden]
     verdicts: list[Verdict] = []
     with watched():
-        for case in cases:
+        for case in _cases(lab, check, student, hidden, secret):
             verdicts.append(lab.examine(check.id, subject, case))
             if verdicts[-1].share == 0:
                 break  # the weakest counts
     return earned(check.points, *verdicts)
+
+
+def _cases(
+    lab: Lab, check: Check, student: str, hidden: list[HiddenCase], secret: str = ""
+) -> list[Case]:
+    """Return the visible case of a check, and its hidden ones."""
+    ticket = ticket_of(student, secret)
+    hidden_ticket = hidden_ticket_of(student, secret)
+    cases = [lab.case(check.id, ticket)]
+    cases += [lab.case(check.id, ticket, hidden_ticket, one.given) for one in hidden]
+    return cases
 
 
 @dataclass(frozen=True)

@@ -1,0 +1,253 @@
+"""Mutation testing: change a lab's solution in one place, and expect lost points.
+
+A mutant that keeps full points shows a gap in the checks, unless it is as correct as
+the solution. Those are listed, each with a reason, in ``equivalent.toml`` beside the
+source notebook.
+"""
+
+from __future__ import annotations
+
+import ast
+import tomllib
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from copy import copy
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from p2pkit.classroom.lab_files.release import export, marked, names_in
+from p2pkit.classroom.lab_files.tables import text_of
+from p2pkit.classroom.labs.check import Case, Check, earned
+from p2pkit.classroom.labs.lab import Lab, explained
+from p2pkit.core import LabError
+from p2pkit.harness import LocalSubject
+from p2pkit.harness.subject import watched
+
+EQUIVALENT = "equivalent.toml"
+
+MAX_ITERATIONS = 20_000
+"""Iterations after which a mutant's ``while`` loop counts as endless."""
+
+KINDS = ("one peer", "cost", "simulated", "lossy")
+"""The checks that mutants face, cheapest first. Runs on sockets are not repeatable, and
+answers to questions follow the mutant's own run."""
+
+COMPARISONS: Mapping[type[ast.cmpop], tuple[type[ast.cmpop], ...]] = {
+    ast.Lt: (ast.LtE, ast.Gt), ast.LtE: (ast.Lt, ast.Gt), ast.Gt: (ast.GtE, ast.Lt),
+    ast.GtE: (ast.Gt, ast.Lt), ast.Eq: (ast.NotEq, ast.LtE), ast.NotEq: (ast.Eq,),
+    ast.In: (ast.NotIn,), ast.NotIn: (ast.In,), ast.Is: (ast.IsNot,),
+    ast.IsNot: (ast.Is,),
+}  # fmt: skip
+OPERATORS: Mapping[type[ast.operator], type[ast.operator]] = {
+    ast.Add: ast.Sub, ast.Sub: ast.Add, ast.Mult: ast.Add, ast.Div: ast.Mult,
+    ast.FloorDiv: ast.Mult, ast.Mod: ast.FloorDiv, ast.Pow: ast.Mult,
+    ast.BitXor: ast.BitOr, ast.BitOr: ast.BitAnd, ast.BitAnd: ast.BitOr,
+    ast.RShift: ast.LShift, ast.LShift: ast.RShift,
+}  # fmt: skip
+FUNCTIONS = {
+    "min": "max", "max": "min", "any": "all", "all": "any", "sum": "max",
+    "sorted": "list",
+}  # fmt: skip
+
+
+@dataclass(frozen=True)
+class Mutant:
+    """A solution with one small change."""
+
+    name: str  # the function and the change, as ``equivalent.toml`` spells it
+    cell: str  # the name of the changed cell
+    source: str  # that cell's code
+    changed: str  # the class or function that contains the change
+
+
+def mutants_of(source: Any) -> Iterator[Mutant]:
+    """Yield the mutants of all functions in a source notebook's solution regions."""
+    seen = Counter[str]()
+    for cell, mark in marked(source):
+        if not mark.solution or cell.cell_type != "code":
+            continue
+        if any(name.startswith("answer") for name in names_in(cell.source)):
+            continue
+        tree, lines = ast.parse(cell.source), _solution_lines(cell.source)
+        for where, function in _functions(tree):
+            for old, new in _changes(function):
+                if getattr(old, "lineno", 0) not in lines:
+                    continue
+                name = f"{where}: {_brief(old)} -> {_brief(new)}"
+                seen[name] += 1
+                yield Mutant(
+                    name if seen[name] == 1 else f"{name} ({seen[name]})",
+                    mark.grade_id, ast.unparse(_replaced(tree, old, new)),
+                    where.partition(".")[0],
+                )  # fmt: skip
+
+
+def _solution_lines(source: str) -> set[int]:
+    lines, is_inside = set(), False
+    for number, line in enumerate(source.splitlines(), 1):
+        if "BEGIN SOLUTION" in line or "END SOLUTION" in line:
+            is_inside = "BEGIN" in line
+        elif is_inside:
+            lines.add(number)
+    return lines
+
+
+def _functions(
+    parent: ast.Module | ast.ClassDef, prefix: str = ""
+) -> Iterator[tuple[str, ast.FunctionDef]]:
+    for node in parent.body:
+        if isinstance(node, ast.ClassDef):
+            yield from _functions(node, f"{prefix}{node.name}.")
+        elif isinstance(node, ast.FunctionDef):
+            yield prefix + node.name, node
+
+
+def _changes(function: ast.FunctionDef) -> Iterator[tuple[ast.AST, ast.AST]]:
+    """Yield each node that can be mutated, with a replacement."""
+    for node in ast.walk(function):
+        yield from ((node, new) for new in _variants(node))
+        if isinstance(node, ast.If | ast.IfExp):
+            yield from ((node.test, ast.Constant(value)) for value in (True, False))
+        elif isinstance(node, ast.comprehension):
+            yield from ((test, ast.Constant(value=True)) for test in node.ifs)
+        # A literal is replaced with the expression around it, which names the mutant.
+        for child in ast.iter_child_nodes(node):
+            if isinstance(child, ast.Constant) and isinstance(child.value, int):
+                value = child.value
+                other = not value if isinstance(value, bool) else value + 1
+                yield node, _replaced(node, child, ast.Constant(other))
+
+
+def _variants(node: ast.AST) -> Sequence[ast.AST]:
+    match node:
+        case ast.Compare(ops=ops):
+            return [
+                _with(node, ops=[*ops[:at], other(), *ops[at + 1 :]])
+                for at, op in enumerate(ops)
+                for other in COMPARISONS[type(op)]
+            ]
+        case ast.BoolOp(values=values):
+            return [
+                _with(node, values=[x for x in values if x is not y]) for y in values
+            ]
+        case ast.BinOp(op=op) | ast.AugAssign(op=op) if type(op) in OPERATORS:
+            return [_with(node, op=OPERATORS[type(op)]())]
+        case ast.UnaryOp(operand=operand):
+            return [operand]
+        case ast.Call(func=ast.Name(id=name)) if name in FUNCTIONS:
+            keywords = [] if name == "sorted" else node.keywords
+            return [_with(node, func=ast.Name(FUNCTIONS[name]), keywords=keywords)]
+        case (
+            ast.Expr(value=ast.Call())
+            | ast.Assign(targets=[ast.Attribute() | ast.Subscript()])
+            | ast.Delete()
+            | ast.Break()
+            | ast.Raise()
+        ):
+            return [ast.Pass()]
+    return []
+
+
+def _with(node: ast.AST, **fields: Any) -> ast.AST:
+    changed = copy(node)
+    vars(changed).update(fields)
+    return changed
+
+
+def _replaced(node: Any, old: ast.AST, new: ast.AST) -> Any:
+    """Return a copy of a tree in which one node is replaced."""
+    if node is old:
+        return new
+    if isinstance(node, list):
+        return [_replaced(one, old, new) for one in node]
+    if not isinstance(node, ast.AST):
+        return node
+    fields = {name: _replaced(one, old, new) for name, one in ast.iter_fields(node)}
+    return _with(node, **fields)
+
+
+def _brief(node: ast.AST) -> str:
+    return " ".join(ast.unparse(node).split())
+
+
+class _Bounded(ast.NodeTransformer):
+    """Makes each ``while`` loop raise StopIteration after `MAX_ITERATIONS`."""
+
+    def visit_While(self, node: ast.While) -> list[ast.stmt]:
+        self.generic_visit(node)
+        name = f"_left_{node.lineno}"
+        node.body[:0] = ast.parse(f"next({name})").body
+        return [*ast.parse(f"{name} = iter(range({MAX_ITERATIONS}))").body, node]
+
+
+def _subject(cells: Mapping[str, str]) -> LocalSubject:
+    namespace = {"__name__": "__lab__"}
+    for name, source in cells.items():
+        tree = _Bounded().visit(ast.parse(source))
+        exec(compile(tree, f"<cell {name}>", "exec"), namespace)
+    return LocalSubject(namespace)
+
+
+def read_equivalent(path: Path) -> dict[str, str]:
+    """Return the reasons why some mutants are correct, by name; none without a file.
+
+    Raises `LabError` if the file is not of that form.
+    """
+    try:
+        listed = tomllib.loads(text_of(path)) if path.is_file() else {}
+    except tomllib.TOMLDecodeError as error:
+        reason = f"cannot read {path}: {error}"
+        raise LabError(reason) from error
+    for name, why in listed.items():
+        if not isinstance(why, str) or not why.strip():
+            reason = f'{path} gives no reason for {name!r}: write "MUTANT" = "reason"'
+            raise LabError(reason)
+    return listed
+
+
+def survivors(
+    source: Any,
+    lab: Lab,
+    cases: Sequence[tuple[Check, Case]],
+    mutants: Sequence[Mutant],
+) -> Iterator[Mutant]:
+    """Yield the mutants that keep full points in all checks that name them.
+
+    Raises `LabError` if the unchanged solution fails a case that a mutant failed.
+    """
+    cells = {
+        one.grade_id: one.source for one in export(source)
+        if not any(name.startswith("answer") for name in names_in(one.source))
+    }  # fmt: skip
+    named = {name for check in lab for name in check.names}
+    todo = [
+        (check, case) for kind in KINDS for check, case in cases if check.kind == kind
+    ]
+
+    def passes(subject: LocalSubject, number: int) -> bool:
+        check, case = todo[number]
+        with watched():
+            return earned(check.points, check.examine(subject, case)) == check.points
+
+    @cache
+    def require_control(number: int) -> None:
+        if not passes(_subject(cells), number):
+            reason = (
+                f"cannot judge mutants: the solution itself fails check "
+                f"{todo[number][0].id}, or loops over {MAX_ITERATIONS:,} times in it"
+            )
+            raise LabError(reason)
+
+    for mutant in mutants:
+        # A helper function that no check names is part of what else its cell defines.
+        names = {mutant.changed} & named or names_in(mutant.source)
+        with explained(f"a check raised an error on the mutant {mutant.name!r}"):
+            subject = _subject(cells | {mutant.cell: mutant.source})
+            for number, (check, _) in enumerate(todo):
+                if names & set(check.names) and not passes(subject, number):
+                    require_control(number)
+                    break
+            else:
+                yield mutant
