@@ -100,7 +100,7 @@ class Playback:
 
     def graph(self) -> Any:
         """Return the overlay at the end of the recording."""
-        from p2pkit.view.picture import overlay_of
+        from p2pkit.view.layout import overlay_of
 
         scene = Scene()
         for frame in self._film:

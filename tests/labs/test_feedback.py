@@ -17,7 +17,7 @@ def fail() -> Finding:
 
 def test_what_code_says_of_a_hidden_case_is_not_shown() -> None:
     lab = find("lab1_gossip")
-    claim = "who was told knows"
+    claim = "exactly the nodes that received the rumor"
     said = Finding(claim, 0.5, "120 stations", SECRET, "ask the journal")
     verdicts = [
         Verdict((said, apart("a crowd is no problem", fail))),

@@ -44,7 +44,10 @@ def test_a_stub_earns_nothing(slug: str) -> None:
 
 @pytest.mark.timeout(120)  # the runs that a reader looks at, and their pictures
 @pytest.mark.parametrize("slug", COURSE.slugs)
-def test_a_source_runs_with_its_solutions_from_top_to_bottom(slug: str) -> None:
+def test_a_source_runs_with_its_solutions_from_top_to_bottom(
+    slug: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("p2pkit.view.live._form", lambda where: "still")  # no browser
     cells = [one.source for one in COURSE.source(slug).cells if one.cell_type == "code"]
     namespace = {"__name__": "__main__"}
 
@@ -117,7 +120,7 @@ def test_workers_end_with_whoever_is_killed_while_they_work() -> None:
                 with contextlib.suppress(psutil.NoSuchProcess):
                     one.kill()
 
-    assert first.startswith(b"yes lab0_wire: solution")
+    assert first.startswith(b"ok   lab0_wire: solution")
     assert len(workers) >= 2
 
 

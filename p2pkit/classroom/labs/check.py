@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from numbers import Real
 from types import ModuleType
 from typing import Any, Literal
+
+from msgspec.structs import replace
 
 from p2pkit.core import LabError, Settings
 from p2pkit.harness import Finding, StudentError, Subject, Verdict, ask
@@ -133,6 +135,28 @@ def checks_in(module: ModuleType) -> tuple[Check, ...]:
     return tuple(sorted(found, key=lambda one: [*map(int, one.id.split("."))]))
 
 
+def essential(findings: Sequence[Finding], *places: int) -> tuple[Finding, ...]:
+    """Return findings that earn nothing unless those at `places` hold.
+
+    Use it for the idea of an exercise. The other findings are still reported.
+
+    Examples
+    --------
+    >>> findings = [Finding("the idea", 0.0), Finding("a detail", 1.0)]
+    >>> Verdict(essential(findings, 0)).share
+    0.0
+    """
+    failed = [findings[place] for place in places if not findings[place].share]
+    if not failed:
+        return tuple(findings)
+    return tuple(
+        replace(one, claim=f"{one.claim} (required for any points)")
+        if one in failed
+        else replace(one, weight=0.0)
+        for one in findings
+    )
+
+
 def earned(points: float, *verdicts: Verdict) -> float:
     """Return the points that the weakest of some verdicts earns, to the hundredth.
 
@@ -167,8 +191,8 @@ def exact(subject: Subject, case: Case, name: str, truth: float, what: str) -> V
     answer = number_of(subject, name)
     finding = ask(
         f"`{name}`: how many {what}", answer == truth,
-        "the number of your own run", _said(answer),
-        "make it again with `lab.run()`, and count in its journal",
+        "the value from your own run", _said(answer),
+        "repeat the run with `lab.run()`, and count in its journal",
     )  # fmt: skip
     return Verdict((finding,), case["seed"])
 
@@ -179,8 +203,25 @@ def near(subject: Subject, case: Case, name: str, truth: float, what: str) -> Ve
     finding = ask(
         f"`{name}`: which share is {what}",
         answer is not None and abs(answer - truth) <= HALF_PERCENT,
-        "a share between 0 and 1, right to the half percent", _said(answer),
+        "a share between 0 and 1, within 0.005", _said(answer),
         "is it a share, such as 0.25, and not 25?",
+    )  # fmt: skip
+    return Verdict((finding,), case["seed"])
+
+
+def together(
+    subject: Subject, case: Case, truths: Mapping[str, tuple[float, float]]
+) -> Verdict:
+    """Judge several answers as one, where each alone could be guessed in a few tries.
+
+    `truths`: for the name of each answer, its correct value and the tolerance.
+    """
+    finding = ask(
+        f"{', '.join(f'`{name}`' for name in truths)} are all correct",
+        all(found(subject, name, *truth, "").holds for name, truth in truths.items()),
+        "the values from your own run; they count only together",
+        ", ".join(_said(number_of(subject, name)) for name in truths),
+        "compute each from the journal of `lab.run()`; a share is 0.25, not 25",
     )  # fmt: skip
     return Verdict((finding,), case["seed"])
 
@@ -191,8 +232,8 @@ def found(subject: Subject, name: str, truth: float, room: float, what: str) -> 
     return ask(
         f"{name}: {what}",
         answer is not None and abs(answer - truth) <= room + ROUNDING,
-        "the number of your own run", _said(answer),
-        "make it again with lab.run(), and look at its events and its journal",
+        "the value from your own run", _said(answer),
+        "repeat the run with `lab.run()`, and read its events and its journal",
     )  # fmt: skip
 
 

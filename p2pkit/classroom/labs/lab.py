@@ -12,20 +12,24 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from hashlib import sha256
 from importlib import import_module
+from importlib.util import find_spec
 from pathlib import Path
 from pkgutil import iter_modules
 from typing import Any
 
-from p2pkit.classroom.labs.check import Case, Check, earned
-from p2pkit.classroom.labs.telling import NO_PICTURES, NotYet, Told, show
+from p2pkit.classroom.labs.challenge import Challenge, Score
+from p2pkit.classroom.labs.check import Case, Check, earned, real
+from p2pkit.classroom.labs.telling import NO_PICTURES, Line, NotYet, Told, show
 from p2pkit.core import LabError, Rng, Settings
 from p2pkit.core.driver import seeded
 from p2pkit.harness import LocalSubject, Run, Subject, Verdict, empty_run, seed_of
+from p2pkit.harness.playback import Playback
+from p2pkit.harness.run import collected
 from p2pkit.harness.subject import PATIENCE, TURNS, Endless, watched
 
 ROOM = "p2pkit.classroom.labs"
 
-WAITS = "Until that works, this one could only repeat its complaints"
+WAITS = "This check runs once that one earns points"
 """How the reason ends why a check is not examined that builds on another."""
 
 CLASSROOM = "p2pkit.classroom"
@@ -233,7 +237,7 @@ class Desk:
 
     @property
     def parameters(self) -> Settings:
-        """Your own parameters: others have others."""
+        """Your parameters, which differ from student to student."""
         return self._lab.parameters(self._ticket)
 
     def run(self) -> Run:
@@ -245,8 +249,9 @@ class Desk:
         Returns
         -------
         Run
-            Its ``journal`` holds every message, its ``records`` every event. It is
-            empty, and the reason is shown, while your class cannot run yet.
+            Its ``journal`` holds every message, its ``records`` every event, and
+            `watch` shows it. While your class cannot run yet, the run is empty and
+            the reason is shown.
         """
         parameters = self.parameters
         case = Case(parameters, getattr(parameters, "seed", 0))
@@ -266,6 +271,67 @@ class Desk:
         points = earned(check.points, verdict)
         show(Told(check, verdict, points, self._note(check)))
         return points
+
+    def replay(self, check_id: str, number: int | None = None) -> Playback:
+        """Run the visible case of a check again; return its messages for `watch`.
+
+        A check may make several runs. Without `number`, this returns the one whose last
+        events the verdict lists, or else the last one, and shows which that is.
+
+        Raises `LabError` if the check has no such run.
+        """
+        check, case = self._lab[check_id], self._lab.case(check_id, self._ticket)
+        with collected() as runs, watched(_patience()):
+            verdict = check.examine(self._subject, case)
+        if not runs:
+            why = verdict.stopped or "it runs no nodes, so it has no messages"
+            reason = f"cannot replay check {check_id}: {why}"
+            raise LabError(reason)
+        if number is None:
+            listed = [
+                n for n, x in enumerate(runs, 1) if x.last_events() == verdict.events
+            ]
+            number = listed[0] if listed and verdict.events else len(runs)
+        if number not in range(1, len(runs) + 1):
+            reason = f"check {check_id} has no run {number!r}: use 1 to {len(runs)}"
+            raise LabError(reason)
+        other = f'; lab.replay("{check_id}", N) shows run N' if len(runs) > 1 else ""
+        show(Line(f"Run {number} of {len(runs)} of check {check_id}{other}."))
+        playback: Playback = runs[number - 1].playback()
+        return playback
+
+    def compare(self, prediction: object, result: float | None, what: str) -> Line:
+        """Return a prediction next to the result, which stays hidden without one.
+
+        `result` is None while it needs code that is not written yet; `what` names it.
+        """
+        if prediction is None:
+            return Line("Enter your prediction above and run its cell, then this one.")
+        if result is None:
+            return Line("The result needs your code: finish the exercise above first.")
+        guess, truth = real(prediction), real(result)
+        off = f" (off by {abs(guess / truth - 1):.0%})" if guess and truth else ""
+        said = result if truth is None else f"{round(truth, 5):,g}"
+        return Line(f"{what}: {said}. You predicted {prediction!r}{off}.")
+
+    def challenge(self) -> Score:
+        """Score your class `Challenger` in the lab's open challenge, for no points.
+
+        Raises `LabError` if the lab has no challenge.
+        """
+        module = f"{ROOM}.{self._lab.slug}.challenge"
+        if find_spec(module) is None:
+            reason = f"{self._lab.slug} has no open challenge"
+            raise LabError(reason)
+        challenge: Challenge = import_module(module).CHALLENGE
+        with collected() as runs:
+            try:
+                with watched(_patience()):
+                    value = challenge.measure(self._subject)
+            except (LabError, Endless) as error:
+                last = runs[-1] if runs else empty_run()
+                return Score(challenge, None, last, str(error) or LONG)
+        return Score(challenge, round(value, 2), runs[-1] if runs else empty_run())
 
     def hidden(self, check_id: str, **given: Any) -> float:
         """Examine a hidden case; return the points that both cases earn together.
@@ -330,10 +396,9 @@ LONG = "a call of your code took several seconds: does a loop never stop?"
 MOST_GUESSES = 3
 
 NO_MORE = (
-    f"{MOST_GUESSES} different answers were wrong, so this check says no more. Look "
-    "for the way, and not for the number: let a cell find it in your own run. Then "
-    "restart the kernel and run all cells, and you are told again. What is right "
-    "counts in any case"
+    f"{MOST_GUESSES} different answers were wrong, so this check says no more. Compute "
+    "the answer from your own run, then restart the kernel and run all cells to "
+    "check it again. A correct answer counts in any case"
 )
 
 

@@ -1,4 +1,4 @@
-"""Telling: a verdict as its student reads it, as text and as HTML."""
+"""Reports: a verdict as its student reads it, as text and as HTML."""
 
 from __future__ import annotations
 
@@ -28,6 +28,9 @@ NO_PICTURES = "P2PKIT_NO_PICTURES"
 
 MARKS = {"yes": "&#10003;", "part": "&#9681;", "no": "&#10007;"}
 """Signs that differ in gray print as well."""
+
+COLORS = {"yes": "#1a8f5a", "part": "#b87900", "no": "#d9402a"}
+"""Passed, partly passed and failed; legible on light and dark backgrounds."""
 
 
 @dataclass(frozen=True)
@@ -61,6 +64,15 @@ class Told:
     def _repr_html_(self) -> str:
         note = f"<p><b>Mind: {prose(_ended(self.note))}</b></p>" if self.note else ""
         return note + told_html(self.check, self.verdict, self.points)
+
+
+class Line(str):
+    """A sentence that a notebook shows without quotes."""
+
+    __slots__ = ()
+
+    def __repr__(self) -> str:
+        return str(self)
 
 
 class NotYet:
@@ -106,8 +118,11 @@ def show(what: Any) -> None:
 
 def told_html(check: Check, verdict: Verdict, points: float) -> str:
     """Return a verdict as HTML without scripts and without anything to load."""
+    mark = "yes" if points >= check.points else "part" if points else "no"
     parts = [
-        '<div style="border-left:4px solid #444;padding:2px 12px;margin:6px 0">',
+        f'<div style="border-left:4px solid {COLORS[mark]};padding:2px 12px;'
+        f'margin:6px 0;background:{COLORS[mark]}14">',
+        _sign(mark),
         f"<b>{escape(check.id)}</b> {prose(check.sentence)} "
         f"<b>{points:g} of {check.points:g} points</b>",
     ]
@@ -119,6 +134,9 @@ def told_html(check: Check, verdict: Verdict, points: float) -> str:
     if verdict.share < 1 and verdict.events:
         title = f"The last that happened (seed {verdict.seed})"
         parts.append(_lines(title, list(verdict.events)))
+    if verdict.share < 1 and verdict.events:
+        replay = f'`from p2pkit import watch; watch(lab.replay("{check.id}"))`'
+        parts.append(f"<p>To step through this check's messages: {prose(replay)}</p>")
     parts += [picture_html(one) for one in verdict.pictures]
     return "\n".join([*parts, "</div>"])
 
@@ -153,8 +171,12 @@ def prose(text: str) -> str:
     return re.sub(r"`([^`]+)`", r"<code>\1</code>", escape(text))
 
 
+def _sign(mark: str) -> str:
+    return f'<b style="color:{COLORS[mark]}">{MARKS[mark]}</b>'
+
+
 def _finding(one: Finding) -> str:
-    sign = MARKS[_mark(one)]
+    sign = _sign(_mark(one))
     details = "".join(
         f"<br><small>{name}: {prose(text)}</small>" for name, text in _details(one)
     )

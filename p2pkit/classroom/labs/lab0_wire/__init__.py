@@ -25,7 +25,7 @@ __all__ = [
 
 LAB = Lab(
     slug="lab0_wire",
-    title="What does a node say, and what if nobody answers?",
+    title="Messages and timeouts: what if no reply comes?",
     draw=draw,
     checks=checks_in(checks),
     experiment=checks.own_run,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from p2pkit.classroom.labs.check import Case, check, exact, near
+from p2pkit.classroom.labs.check import Case, check, essential, exact, near
 from p2pkit.classroom.labs.lab0_wire.wire import (
     CODEC,
     SPEC,
@@ -65,7 +65,7 @@ def encodes(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "1.2", "A clock is later than all it has seen", points=7, kind="one peer",
+    "1.2", "The Lamport clock exceeds both clocks", points=7, kind="one peer",
     names=("tick",),
 )  # fmt: skip
 def ticks(subject: Subject, case: Case) -> Verdict:
@@ -90,7 +90,7 @@ def answers(subject: Subject, case: Case) -> Verdict:
     node = _one(subject, case)
     said = node.hear(2, Ping(77, 5))
     finding = ask(
-        "a ping is answered by a pong of the same number, to who asked",
+        "a ping gets a pong with the same number, sent to its sender",
         [(one.to, getattr(one.message, "number", None)) for one in said]
         == [(node.neighbors[2], 77)] and isinstance(said[0].message, Pong),
         "Pong(number=77) to neighbor 2, and nothing else", listed(said, node),
@@ -100,7 +100,7 @@ def answers(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "2.2", "Pinger tries again, gives up, and stops when it is answered", points=15,
+    "2.2", "Pinger retransmits, gives up, and stops when the reply arrives", points=15,
     kind="one peer", names=PINGER, needs=("2.1",),
 )  # fmt: skip
 def tries_again(subject: Subject, case: Case) -> Verdict:
@@ -109,6 +109,7 @@ def tries_again(subject: Subject, case: Case) -> Verdict:
     node.ask("ping", 1, 5)
     at_once = node.take()
     later = node.wait(config.timeout_s * config.tries * 3)
+    node.hear(1, Pong(5, 9))  # too late
     silent = list(node.ctx.events)
     other = _one(subject, case)
     other.ask("ping", 1, 6)
@@ -116,27 +117,28 @@ def tries_again(subject: Subject, case: Case) -> Verdict:
     other.hear(1, Pong(6, 9))
     more = other.hear(1, Pong(6, 9)) + other.wait(config.timeout_s * 10)
     findings = (
-        ask(
-            "a ping goes out at once, and again after each time-out",
-            len(at_once) == 1 and len(later) == config.tries - 1,
+        Finding(
+            "a ping is sent at once, and retransmitted after each timeout",
+            (bool(later) + (len(at_once) == 1 and len(later) == config.tries - 1)) / 2,
             f"1 ping, and {config.tries - 1} more",
             f"{len(at_once)}, and {len(later)} more",
             "ctx.after(self.config.timeout_s, ...) tries once more", 2.0,
         ),
         ask(
-            "after the last try it gives up, and says so",
+            "after the last try it reports GaveUp, and ignores a late pong",
             silent == [GaveUp(5)], "one GaveUp(5)", silent,
-            "when tries are used up: ctx.emit(GaveUp(number))",
+            "when the tries are used up, forget the ping and emit GaveUp(number)",
         ),
         ask(
             "an answer ends it, and is reported once",
             not more and other.ctx.events == [Answered(6, 2)],
-            "one Answered(6, tries=2), then silence",
+            "one Answered(6, tries=2), then no message",
             f"{other.ctx.events}, then: {listed(more, other)}",
             "cancel the timer, and forget the ping, when its pong comes", 2.0,
         ),
     )  # fmt: skip
-    return Verdict(findings, case.seed, node.last_events())
+    failed = other if findings[0].holds and findings[1].holds else node
+    return Verdict(essential(findings, 0), case.seed, failed.last_events())
 
 
 @check(
@@ -155,18 +157,18 @@ def keeps_time(subject: Subject, case: Case) -> Verdict:
                 told = f"{entry} was sent when {latest[entry.node]} had been seen"
         latest[entry.node] = max(latest[entry.node], clock)
     finding = Finding(
-        "whatever a node sends is later than all it has sent or heard",
+        "each message has a higher Lamport clock than all that the node sent or "
+        "received before",
         float(bool(right) and all(right)), "a clock that grows, on every message",
         told or f"so it is, on {len(right)} messages",
-        "self.clock = tick(self.clock, message.clock) when you hear, and a tick more "
-        "before you send",
+        "tick with message.clock on receiving, and tick again before sending",
     )  # fmt: skip
     return Verdict((finding,), case.seed, run.last_events(), (_picture(run),))
 
 
 @check(
-    "2.4", "A ping costs two messages where nothing gets lost", points=20, kind="cost",
-    names=PINGER, needs=("2.1",),
+    "2.4", "A ping costs two messages without packet loss", points=20, kind="cost",
+    names=PINGER, needs=("2.1", "2.2"),
 )  # fmt: skip
 def costs(subject: Subject, case: Case) -> Verdict:
     scenario = _all_ping(case, case.seed)
@@ -174,7 +176,7 @@ def costs(subject: Subject, case: Case) -> Verdict:
     due, done = 2 * len(scenario.acts), len(run.events(Answered))
     share = BANDS.share(run.journal.messages_sent, due)
     finding = Finding(
-        "where nothing gets lost a ping costs two messages",
+        "without packet loss a ping costs two messages",
         share if done == len(scenario.acts) else 0.0,
         f"{due} messages for {len(scenario.acts)} pings",
         f"{run.journal.messages_sent} messages, {done} pings answered",
@@ -184,8 +186,8 @@ def costs(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "2.5", "Every ping ends once, whatever gets lost", points=10, kind="lossy",
-    names=PINGER, needs=("2.1",), loss=0.3, nodes=30,
+    "2.5", "Every ping ends exactly once under packet loss", points=10, kind="lossy",
+    names=PINGER, needs=("2.1", "2.2"), loss=0.3, nodes=30,
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     protocol = subject.protocol("Pinger", SPEC)
@@ -202,7 +204,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
             "each ping ends, and once",
             set(ends) == {1}, f"{total} ends for {total} pings",
             f"{ends.count(1)} ended once, {ends.count(0)} never",
-            "every way out emits one event",
+            "emit Answered or GaveUp once for each ping",
         ),
         ask(
             "and most are answered at last",
@@ -215,7 +217,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "2.6", "It works on real sockets", points=10, kind="sockets", names=PINGER,
-    needs=("2.1",),
+    needs=("2.1", "2.2"),
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     scenario = Scenario(

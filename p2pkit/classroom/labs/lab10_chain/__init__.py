@@ -27,7 +27,7 @@ __all__ = [
 
 LAB = Lab(
     slug="lab10_chain",
-    title="Which history counts, and is my payment in it?",
+    title="Blockchain: which history counts, and is my payment in it?",
     draw=draw,
     checks=checks_in(checks),
     experiment=checks.own_run,

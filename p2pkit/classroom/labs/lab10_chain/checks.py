@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import pairwise
 
-from p2pkit.classroom.labs.check import Case, check, exact
+from p2pkit.classroom.labs.check import Case, check, essential, exact
 from p2pkit.classroom.labs.lab10_chain.wire import (
     GENESIS,
     SPEC,
@@ -27,8 +27,10 @@ from p2pkit.harness import (
     OneNode,
     Run,
     Scenario,
+    StudentError,
     Subject,
     Verdict,
+    apart,
     ask,
     play_on_sockets,
     play_whole,
@@ -37,22 +39,34 @@ from p2pkit.harness import (
 
 # Checks 1.1 and 1.2: Merkle proofs.
 
+ALONE = "each leaf of a tree of 1 has its proof"
+
+PROOF_HINTS = {
+    "a valid proof is accepted": "at an odd index the sibling is on the left",
+    "a proof with a wrong leaf, sibling, index or root is rejected":
+        "compare the hash that you reach with the root",
+    "an index outside the tree is rejected, also a negative one":
+        "which index is left when you have reached the root?",
+    "a tree of one leaf has an empty proof, for index 0 alone":
+        "without siblings, the leaf must be the root",
+}  # fmt: skip
+
 
 def _proofs(
     case: Case, count: int
 ) -> Iterator[tuple[list[bytes], int, list[bytes], bytes]]:
     """Yield for each leaf of a tree: all leaves, its place, its proof, the root."""
-    rng = seeded(case.seed, "leaves")
+    rng = seeded(case.seed, "leaves", count)
     levels = [[rng.randbytes(32) for _ in range(count)]]
     while len(levels[-1]) > 1:
         levels.append(level_above(levels[-1]))
-    for index in range(count):
+    for index in rng.sample(range(count), count):
         path = [[*x, x[-1]][index >> up ^ 1] for up, x in enumerate(levels[:-1])]
         yield list(levels[0]), index, path, levels[-1][0]
 
 
 @check(
-    "1.1", "make_proof returns the siblings from a leaf to the root", points=12,
+    "1.1", "make_proof returns the Merkle proof of a leaf", points=12,
     kind="one peer", names=("make_proof",),
 )  # fmt: skip
 def proves(subject: Subject, case: Case) -> Verdict:
@@ -62,45 +76,58 @@ def proves(subject: Subject, case: Case) -> Verdict:
             if subject.call("make_proof", leaves, index) not in (path, tuple(path))
         ]  # fmt: skip
         came = f"other lists for leaves {brief(wrong)}" if wrong else "these"
-        claim = f"each of {count} leaves has its proof"
+        claim = f"each leaf of a tree of {count} has its proof"
         return ask(claim, not wrong, "the siblings, lowest first", came, hint)
 
     findings = (
         tree_of(8, "the sibling is at index ^ 1, and the parent at index // 2"),
         tree_of(case["leaves"], "the last one of an odd level is its own sibling"),
+        apart(ALONE, lambda: tree_of(1, "a single leaf is the root: its proof is []")),
     )
-    return Verdict(findings, case.seed)
+    return Verdict(essential(findings, 0), case.seed)
 
 
 @check(
-    "1.2", "check_proof believes what is true, and nothing else", points=12,
+    "1.2", "check_proof accepts valid Merkle proofs and no others", points=12,
     kind="one peer", names=("check_proof",),
 )  # fmt: skip
 def verifies(subject: Subject, case: Case) -> Verdict:
-    def believes(*claim: object) -> bool:
-        return bool(subject.call("check_proof", *claim))
-
-    count, true, forged, misplaced = case["leaves"], 0, 0, 0
-    for leaves, index, path, root in _proofs(case, count):
-        true += believes(leaves[index], index, list(path), root)
-        forged += believes(leaves[index - 1], index, list(path), root)
-        forged += believes(leaves[index], index, [*path[:-1], root], root)
-        misplaced += believes(leaves[index], index + 2 ** len(path), path, root)
-    findings = (
-        ask(
-            "true proofs hold, and none with another leaf or sibling",
-            true == count and not forged, f"{count} true ones, 0 forged",
-            f"{true} true ones, {forged} forged",
-            "at an odd index the sibling stands on the left",
-        ),
-        ask(
-            "a place beyond the tree is not believed",
-            true == count and not misplaced, f"{count} true ones, 0 beyond",
-            f"{true} true ones, {misplaced} beyond",
-            "which index is left when you have reached the root?",
-        ),
-    )  # fmt: skip
-    return Verdict(findings, case.seed)
+    valid, forged, outside, alone = PROOF_HINTS
+    tried: list[tuple[str, bool, tuple[bytes, int, list[bytes], bytes]]] = []
+    for leaves, index, path, root in _proofs(case, case["leaves"]):
+        leaf, width, other = leaves[index], 2 ** len(path), leaves[index - 1]
+        tried += [
+            (valid, True, (leaf, index, path, root)),
+            (forged, False, (other, index, path, root)),
+            (forged, False, (leaf, index, [*path[:-1], root], root)),
+            (forged, False, (leaf, index, [other[::-1], *path[1:]], root)),
+            (forged, False, (leaf, index ^ width // 2, path, root)),
+            (forged, False, (leaf, index, path, other)),
+            (forged, False, (leaf, 0, [], root)),
+            (outside, False, (leaf, index + width, path, root)),
+            (outside, False, (leaf, index - width, path, root)),
+            (alone, True, (leaf, 0, [], leaf)),
+            (alone, False, (leaf, 1, [], leaf)),
+        ]
+    seeded(case.seed, "order").shuffle(tried)  # the order gives no answer away
+    wrong = dict.fromkeys(PROOF_HINTS, "")
+    for claim, is_valid, (leaf, index, path, root) in tried:
+        call = f"index {index} with {len(path)} siblings"
+        try:
+            if (
+                bool(subject.call("check_proof", leaf, index, [*path], root))
+                != is_valid
+            ):
+                wrong[claim] = f"{not is_valid} for {call}"
+        except StudentError as error:
+            if claim == valid:
+                raise
+            wrong[claim] = f"{error}, for {call}"
+    findings = [
+        ask(claim, not wrong[claim], "no wrong result", wrong[claim], hint)
+        for claim, hint in PROOF_HINTS.items()
+    ]
+    return Verdict(essential(findings, 0, 1), case.seed)
 
 
 # Checks 2.1 and 3.1: one node is shown branches.
@@ -113,7 +140,8 @@ class Shown:
         kind, self.rng = subject.protocol(name, SPEC), seeded(case.seed, "blocks")
         self.node = OneNode(kind, Config(), neighbors=2, seed=case.seed)
         self.unit, self.ids = self.rng.randint(2, 99), [GENESIS]
-        self.follows = all(self.moves(coin, 2, coin) for coin in range(3))
+        moved = [self.moves(coin, 2, coin) for coin in range(3)]
+        self.follows = all(moved)
 
     def moves(self, parent: int, work: int, *coins: int) -> bool:
         """Show it a child of the n-th block; tell whether it calls that its tip."""
@@ -130,7 +158,10 @@ Offer = tuple[int, ...]
 def _choices(
     subject: Subject, name: str, case: Case, *tried: tuple[str, list[Offer], str]
 ) -> Verdict:
-    """Judge for each claim that a node stays at all blocks but the last, and moves."""
+    """Judge for each claim that a node stays at all blocks but the last, and moves.
+
+    The first claim is the idea of the exercise.
+    """
     findings, nodes = [], [Shown(subject, name, case) for _ in tried]
     for one, (claim, offers, hint) in zip(nodes, tried, strict=True):
         right = ", ".join(["stays"] * (len(offers) - 1) + ["moves"])
@@ -138,7 +169,7 @@ def _choices(
         came = came if one.follows else "it does not follow a plain chain"
         findings.append(ask(claim, came == right, right, came, hint))
     worst = min(range(len(tried)), key=lambda place: findings[place].share)
-    return Verdict(tuple(findings), case.seed, nodes[worst].node.last_events())
+    return Verdict(essential(findings, 0), case.seed, nodes[worst].node.last_events())
 
 
 @check(
@@ -148,24 +179,24 @@ def _choices(
 def chooses(subject: Subject, case: Case) -> Verdict:
     return _choices(
         subject, "Follower", case,
-        ("in a tie the first stays, until the other grows", [(2, 2, 7), (4, 2, 8)],
-         "better is more, not as much"),
         ("a short branch wins once it has more work", [(0, 5), (4, 2)],
          "add up the work of all blocks of each branch"),
+        ("in a tie the first stays, until the other grows", [(2, 2, 7), (4, 2, 8)],
+         "better is more, not as much"),
         ("a long branch wins only when it has more work",
          [(0, 1), (4, 1), (5, 1), (6, 1), (7, 3)], "cheap blocks are easy to make"),
     )  # fmt: skip
 
 
 @check(
-    "3.1", "Auditor refuses a second spend on the same branch", points=12,
+    "3.1", "Auditor rejects a double spend on the same branch", points=12,
     kind="one peer", names=("Auditor", "Follower"), needs=("2.1",),
 )  # fmt: skip
 def audits(subject: Subject, case: Case) -> Verdict:
     return _choices(
         subject, "Auditor", case,
         ("a coin that the parent spent is gone", [(3, 9, 2), (3, 9, 7)],
-         "compare coins, not payments: the second goes to somebody else"),
+         "compare coins, not payments: a double spend has another recipient"),
         ("so is one spent long ago", [(3, 9, 7, 0), (3, 9, 7)],
          "look at all payments, in all of self.branch(block.parent)"),
         ("no block spends a coin twice", [(3, 9, 7, 8, 7), (3, 9, 7, 8)],
@@ -227,7 +258,7 @@ def _one_history(run: Run, case: Case) -> Verdict:
 
 
 @check(
-    "3.2", "A network that was cut in two ends with one history", points=7,
+    "3.2", "After a partition heals, all nodes have one chain", points=7,
     kind="simulated", names=("Auditor", "Follower"), needs=("3.1",),
 )  # fmt: skip
 def heals(subject: Subject, case: Case) -> Verdict:
@@ -235,20 +266,35 @@ def heals(subject: Subject, case: Case) -> Verdict:
     return _one_history(play_whole(auditor, divided(case, case.seed), _agree), case)
 
 
+SHORT_CHAINS = 20
+
+
+def _locator(subject: Subject, top: int) -> tuple[list[int], bool]:
+    """Return the student's locator for a height, and whether it keeps the rule."""
+    said = subject.call("sketch", top)
+    if not isinstance(said, list) or {type(one) for one in said} != {int}:
+        reason = f"sketch({top}) must return a list of heights, not {brief(said)}"
+        raise LabError(reason)
+    # The worst fork undoes the block at `upper`: all above `lower` is sent then.
+    return said, (said[0], said[-1]) == (top, 0) and all(
+        0 < upper - lower <= top - upper + 2 for upper, lower in pairwise(said)
+    )
+
+
 @check(
-    "4.1", "sketch finds any fork with few heights", points=16, kind="cost",
+    "4.1",
+    "sketch is a short block locator that finds any fork",
+    points=16, kind="cost",
     names=("sketch",), height=5_000,
 )  # fmt: skip
 def sketches(subject: Subject, case: Case) -> Verdict:
     top = case["height"] + case.seed % 100
-    said = subject.call("sketch", top)
-    if not isinstance(said, list | tuple) or {type(one) for one in said} != {int}:
-        reason = f"sketch({top}) is to return a list of heights, not {brief(said)}"
-        raise LabError(reason)
-    # The worst fork undoes the block at `upper`: all above `lower` is sent then.
-    is_sound = (said[0], said[-1]) == (top, 0) and all(
-        0 < upper - lower <= top - upper + 2 for upper, lower in pairwise(said)
-    )
+    for height in range(1, SHORT_CHAINS):
+        said, is_sound = _locator(subject, height)
+        if not is_sound:
+            break
+    else:
+        said, is_sound = _locator(subject, top)
     bands, least = Bands(((2.0, 1.0), (4.0, 0.5)), floor=0.0), top.bit_length()
     finding = Finding(
         "from the tip down to 0, and no more blocks come needlessly than were undone",
@@ -260,7 +306,7 @@ def sketches(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "5.1", "All agree although many messages get lost", points=8, kind="lossy",
+    "5.1", "All nodes agree despite packet loss", points=8, kind="lossy",
     names=("Auditor", "Follower"), needs=("3.1",), loss=0.15,
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:

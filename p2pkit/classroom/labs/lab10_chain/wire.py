@@ -77,7 +77,7 @@ class Moved(Event, frozen=True):
 class Config(Settings, frozen=True, kw_only=True):
     """Settings of a node."""
 
-    # Seconds after which a node repeats its tip, for messages get lost
+    # Seconds after which a node repeats its tip, in case of packet loss
     round_s: Annotated[float, msgspec.Meta(gt=0.0)] = 1.0
 
 
@@ -92,11 +92,11 @@ class Ledger:
         self._early = Recent[bytes, Block](MOST_EARLY)  # came before their parents
 
     def is_better(self, block: Block) -> bool:
-        """Tell whether to move to a block that was just stored: exercise 2."""
+        """Return whether to move to a block that was just stored: exercise 2."""
         raise NotImplementedError
 
     def spends_twice(self, block: Block) -> bool:
-        """Tell whether to refuse a block that is not stored yet: exercise 3."""
+        """Return whether to refuse a block that is not stored yet: exercise 3."""
         return False
 
     def branch(self, block_id: bytes) -> list[Block]:

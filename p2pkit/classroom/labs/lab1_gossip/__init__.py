@@ -29,7 +29,7 @@ __all__ = [
 
 LAB = Lab(
     slug="lab1_gossip",
-    title="How does news reach everybody, when nobody is in charge?",
+    title="Gossip: how does a rumor reach every node without a coordinator?",
     draw=draw,
     checks=checks_in(checks),
     experiment=checks.own_run,
@@ -40,4 +40,4 @@ open = opening(__name__)
 
 def who_told_whom(run: Run) -> Drawn:
     """Draw who heard the news in a run, and from whom first."""
-    return Drawn(map_of(run, Tell, "Who heard it from whom"))
+    return Drawn(map_of(run, Tell, "The path of the rumor"))

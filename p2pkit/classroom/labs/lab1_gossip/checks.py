@@ -7,7 +7,7 @@ from math import ceil, exp, log
 from statistics import fmean
 from typing import Any
 
-from p2pkit.classroom.labs.check import Case, check, exact, near
+from p2pkit.classroom.labs.check import Case, check, essential, exact, near
 from p2pkit.classroom.labs.lab1_gossip.runs import informed, map_of, room_for, texts_of
 from p2pkit.classroom.labs.lab1_gossip.wire import (
     SPEC,
@@ -60,7 +60,9 @@ SOONEST_S = 0.5
 
 
 @check(
-    "1.1", "Push tells news to `fanout` random peers, and reports it", points=7,
+    "1.1",
+    "Push forwards a new rumor to `fanout` random peers, and reports it",
+    points=7,
     kind="one peer", names=("Push",),
 )  # fmt: skip
 def passes_on(subject: Subject, case: Case) -> Verdict:
@@ -72,9 +74,9 @@ def passes_on(subject: Subject, case: Case) -> Verdict:
     told = listed(said, node)
     findings = (
         ask(
-            f"news is passed on to {fanout} peers",
+            f"a new rumor is forwarded to {fanout} peers",
             len(said) == len(tells) == fanout,
-            f"{fanout} tellings, and nothing else", told,
+            f"{fanout} copies, and nothing else", told,
             "send one Tell to each of self.pick(self.config.fanout)",
         ),
         ask(
@@ -96,13 +98,15 @@ def passes_on(subject: Subject, case: Case) -> Verdict:
             "self.ctx.emit(Learned(rumor_id(news.body), news.hops))",
         ),
         _is_random(push, case),
-        apart("with a single peer it makes do", lambda: _few_peers(push, case)),
+        apart(
+            "with a single neighbor it sends one copy",
+            lambda: _few_peers(push, case)),
     )  # fmt: skip
     return Verdict(findings, case.seed, node.last_events(), (_star(node, tells),))
 
 
 @check(
-    "1.2", "Push does nothing about what it knows already", points=5, kind="one peer",
+    "1.2", "Push ignores duplicates", points=5, kind="one peer",
     names=("Push",), needs=("1.1",),
 )  # fmt: skip
 def keeps_silent(subject: Subject, case: Case) -> Verdict:
@@ -114,18 +118,18 @@ def keeps_silent(subject: Subject, case: Case) -> Verdict:
     knows = [node.ask("knows", rumor_id(one)) for one in (NEWS, OTHER, b"nothing")]
     findings = (
         ask(
-            "what it knows already leads to nothing",
-            bool(first) and not again, "silence", listed(again, node),
-            "remember rumor_id(news.body), and return when it is there already; "
-            "hops do not make it news",
+            "a duplicate is not forwarded",
+            bool(first) and not again, "no message", listed(again, node),
+            "store rumor_id(news.body), and return if it is known; a different hop "
+            "count is still a duplicate",
         ),
         ask(
-            "another text is news again",
+            "a different rumor is forwarded",
             bool(other), "tellings", listed(other, node),
             "remember each text by its id: one flag for all is not enough",
         ),
         ask(
-            "knows(rumor) tells the truth",
+            "knows(rumor) is correct",
             knows == [True, True, False], "True, True, False", knows,
             "return rumor in self.known",
         ),
@@ -134,7 +138,7 @@ def keeps_silent(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "1.3", "Push reaches the share that probability foretells", points=9,
+    "1.3", "Push reaches the share of nodes that theory predicts", points=9,
     kind="simulated", names=("Push",), needs=("1.1", "1.2"), runs=20,
 )  # fmt: skip
 def covers(subject: Subject, case: Case) -> Verdict:
@@ -146,23 +150,24 @@ def covers(subject: Subject, case: Case) -> Verdict:
     honest = [_honest(run) for run in runs if len(informed(run, Tell)) > 1]
     findings = (
         Finding(
-            "as many hear it as probability foretells",
+            "the share of informed nodes matches the theory",
             1.0 if abs(mean - law) <= room else 0.0,
-            f"1 - s with s = exp(-{case['fanout']}(1 - s)): {law:.1%}, give or take "
+            f"1 - s with s = exp(-{case['fanout']}(1 - s)): {law:.1%}, plus or minus "
             f"{room:.1%}",
             f"{mean:.1%} of {case['nodes']} stations in {len(runs)} runs",
             _why_other_reach(mean, law), 2.0,
         ),
         ask(
-            "who was told knows, and nobody else",
+            "exactly the nodes that received the rumor know it",
             len(honest) == len(runs) and all(honest),
             "knows() agrees with the journal at every station",
             f"it does in {sum(honest)} of {len(runs)} runs",
-            "knows(rumor) should be true at whoever was told, and where it began",
+            "knows(rumor) should be true at the source and at each node that "
+            "received the rumor",
         ),
     )  # fmt: skip
     last = runs[-1]
-    picture = (map_of(last, Tell, "Who heard it from whom in the last run"),)
+    picture = (map_of(last, Tell, "The path of the rumor in the last run"),)
     return Verdict(findings, last.scenario.seed, last.last_events(), picture)
 
 
@@ -181,9 +186,9 @@ def costs_fanout(subject: Subject, case: Case) -> Verdict:
     did_spread = needed / case["fanout"] > least
     share = bands.share(spent, needed) if did_spread else 0.0
     finding = Finding(
-        f"each station that knows tells {case['fanout']}, so that is what it costs",
+        f"each informed node sends {case['fanout']} messages",
         share, f"{needed:,} messages in {len(runs)} runs", f"{spent:,} messages",
-        "count what leaves one station: is something said twice, or answered?",
+        "count one node's messages: does it send a copy twice, or reply?",
     )  # fmt: skip
     last = runs[-1]
     return Verdict((finding,), last.scenario.seed, last.last_events())
@@ -223,14 +228,14 @@ def _honest(run: Run) -> bool:
 def _why_other_reach(mean: float, law: float) -> str:
     if mean < law:
         return (
-            "too few hear it: is it told to fewer than fanout different peers, or "
-            "only by the first?"
+            "too few nodes are reached: does every informed node send to fanout "
+            "different peers?"
         )
-    return "too many hear it: it is told more often than fanout times, or to all"
+    return "too many nodes are reached: does a node send more than fanout copies?"
 
 
 def _is_random(push: type, case: Case) -> Finding:
-    """Tell whether every neighbor is chosen at one time or another.
+    """Return whether every neighbor is chosen at one time or another.
 
     There are so many tries that chance leaves one out once in ten thousand times.
     """
@@ -240,7 +245,7 @@ def _is_random(push: type, case: Case) -> Finding:
         node = OneNode(push, config_of(case), NEIGHBORS, seed)
         chosen |= {node.name_of(one.to) for one in node.hear(0, Tell(NEWS, 0))}
     return ask(
-        "whom it tells is chosen at random",
+        "the recipients are chosen at random",
         len(chosen) == NEIGHBORS,
         f"each of {NEIGHBORS} neighbors at one time or another, of {tries}",
         f"{len(chosen)} of them",
@@ -252,8 +257,8 @@ def _few_peers(push: type, case: Case) -> Finding:
     node = OneNode(push, config_of(case), 1, case.seed)
     said = node.hear(0, Tell(NEWS, 0))
     return ask(
-        "with a single peer it makes do",
-        len(said) == 1, "one telling", listed(said, node),
+        "with a single neighbor it sends one copy",
+        len(said) == 1, "one copy", listed(said, node),
         "self.pick returns fewer where there are fewer: do not draw again",
     )  # fmt: skip
 
@@ -261,9 +266,9 @@ def _few_peers(push: type, case: Case) -> Finding:
 def _star(node: OneNode, tells: list[Said]) -> Overlay:
     told = {node.name_of(one.to) for one in tells}
     names = [node.name_of(one) for one in node.neighbors]
-    groups = {name: "told" if name in told else "not told" for name in names}
+    groups = {name: "sent to" if name in told else "not sent to" for name in names}
     links = tuple(("your node", node.name_of(one.to)) for one in tells)
-    title = "Whom your node told, of its neighbors; neighbor 0 brought the news"
+    title = "The recipients among your node's neighbors; the rumor came from neighbor 0"
     nodes = {"your node": "your node", **groups}
     return Overlay(title, nodes, tuple(one for one in links if one[1] in nodes))
 
@@ -272,7 +277,7 @@ def _star(node: OneNode, tells: list[Said]) -> Overlay:
 
 ROUNDS = 12
 
-STRANGE = "an answer about what it never heard does no harm"
+STRANGE = "a Known for an unknown rumor is ignored"
 
 QUIET_S = 2.0
 """Ten rounds without a message: nobody tells any more."""
@@ -281,7 +286,9 @@ BANDS = Bands(((1.15, 1.0), (1.5, 0.6), (2.0, 0.3)), floor=0.5)
 
 
 @check(
-    "2.1", "Monger tells one peer a round, and answers what it knew", points=7,
+    "2.1",
+    "Monger sends to one peer per round, and answers duplicates with Known",
+    points=7,
     kind="one peer", names=("Monger",),
 )  # fmt: skip
 def tells_on(subject: Subject, case: Case) -> Verdict:
@@ -293,17 +300,17 @@ def tells_on(subject: Subject, case: Case) -> Verdict:
     peers, known = {one.to for one in tells}, Known(rumor_id(NEWS))
     findings = (
         ask(
-            "news is kept for the next round, and answered by nothing",
-            bool(rounds) and not at_once, "silence until the round begins",
+            "a new rumor is stored for the next round, without a reply",
+            bool(rounds) and not at_once, "no message until the round begins",
             f"before it {listed(at_once, node)}, then {len(rounds)} messages",
-            "hear() only remembers; on_round() tells",
+            "hear() only stores; on_round() sends",
         ),
         ask(
-            "it is told to one peer a round, with one hop more",
+            "it is sent to one peer per round, with one more hop",
             len(rounds) == len(tells) == ROUNDS,
-            f"{ROUNDS} tellings in {ROUNDS} rounds",
+            f"{ROUNDS} copies in {ROUNDS} rounds",
             f"{len(tells)}, and {len(rounds) - len(tells)} other messages",
-            "set the next timer in on_round(), once, whether there is news or not",
+            "set the next timer once in on_round(), even without a hot rumor",
             2.0,
         ),
         ask(
@@ -312,11 +319,17 @@ def tells_on(subject: Subject, case: Case) -> Verdict:
             f"{len(peers)} of them", "draw anew each round: self.pick()",
         ),
         ask(
-            "who tells it what it knew is answered Known, and nobody else is",
+            "only the sender of a duplicate gets Known",
             [(one.to, one.message) for one in again] == [(node.neighbors[3], known)]
             and all(one.message != known for one in at_once),
             "Known(rumor) to neighbor 3", listed(at_once + again, node),
-            "receive() answers the sender if hear() says that it was no news",
+            "receive() replies with Known if hear() returns False",
+        ),
+        ask(
+            "a new rumor is reported once, as Learned",
+            node.ctx.events == [Learned(rumor_id(NEWS), 2)],
+            "one Learned(rumor_id(body), hops=2)", node.ctx.events or "no event",
+            "self.ctx.emit(Learned(rumor_id(news.body), news.hops))",
         ),
         _two_rumors(subject, case),
     )  # fmt: skip
@@ -341,19 +354,19 @@ def loses_interest(subject: Subject, case: Case) -> Verdict:
     findings = (
         ask(
             f"with {k - 1} answers of Known it goes on",
-            len(before) == 3, "3 tellings in 3 rounds", f"{len(before)} tellings",
+            len(before) == 3, "3 copies in 3 rounds", f"{len(before)} copies",
             f"it takes k of them, and k is {k} here: self.config.k", 2.0,
         ),
         ask(
-            f"with {k} it is silent for good",
-            bool(before) and not after, f"after {len(before) or 'some'} tellings none",
+            f"with {k} it stops sending",
+            bool(before) and not after, f"after {len(before) or 'some'} copies none",
             listed(after, node),
             "take the rumor out of self.hot when its count has reached k", 2.0,
         ),
         ask(
-            "what is no longer told is still known",
+            "a cold rumor is still known",
             knows is True and [one.message for one in again] == [Known(rumor)],
-            "one Known, and no telling", listed(again, node),
+            "one Known, and no copy", listed(again, node),
             "keep it in self.known: cold is not forgotten",
         ),
         _counts_apart(subject, case),
@@ -363,7 +376,7 @@ def loses_interest(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "2.3", "Monger leaves out the share that probability foretells", points=8,
+    "2.3", "Monger's residue is what theory predicts", points=8,
     kind="simulated", names=("Monger",), needs=("2.1", "2.2"), runs=20,
 )  # fmt: skip
 def leaves_out(subject: Subject, case: Case) -> Verdict:
@@ -374,20 +387,20 @@ def leaves_out(subject: Subject, case: Case) -> Verdict:
     ended = [run.journal.now() < run.scenario.lasts_s for run in runs]
     findings = (
         Finding(
-            "as many are left out as probability foretells",
+            "the residue, the share of nodes never reached, matches the theory",
             1.0 if abs(mean - law) <= room else 0.0,
-            f"s = exp(-{case['k'] + 1}(1 - s)): {law:.1%}, give or take {room:.1%}",
+            f"s = exp(-{case['k'] + 1}(1 - s)): {law:.1%}, plus or minus {room:.1%}",
             f"{mean:.1%} of {case['nodes']} stations in {len(runs)} runs",
             _why_other_residue(mean, law), 2.0,
         ),
         ask(
-            "and then all is silent",
-            all(ended) and mean < 0.9, "silence in every run",
+            "the traffic then stops",
+            all(ended) and mean < 0.9, "no message in every run",
             f"in {sum(ended)} of {len(ended)} runs", "a rumor must cool, at last",
         ),
     )  # fmt: skip
     last = runs[-1]
-    picture = (map_of(last, Tell, "Who heard it from whom in the last run"),)
+    picture = (map_of(last, Tell, "The path of the rumor in the last run"),)
     return Verdict(findings, last.scenario.seed, last.last_events(), picture)
 
 
@@ -405,18 +418,18 @@ def costs_rounds(subject: Subject, case: Case) -> Verdict:
     did_spread = heard > (1 - law) / 2
     findings = (
         Finding(
-            "it takes no more tellings than it must",
+            "it takes no more copies than it must",
             BANDS.share(tellings, reference) if did_spread else 0.0,
-            BANDS.says(reference, "tellings a station"),
-            f"{tellings:.2f} tellings a station", "one peer a round, until k knew it",
+            BANDS.says(reference, "copies per station"),
+            f"{tellings:.2f} copies per station", "one peer a round, until k knew it",
             2.0,
         ),
         Finding(
             "and no more answers than it must",
             BANDS.share(answers, tellings - heard) if did_spread else 0.0,
-            "one Known for each telling that was no news",
-            f"{answers:.2f} a station, for {tellings - heard:.2f} needless tellings",
-            "answer only what was no news",
+            "one Known for each duplicate",
+            f"{answers:.2f} per node, for {tellings - heard:.2f} duplicates",
+            "send Known only for a duplicate",
         ),
     )  # fmt: skip
     last = runs[-1]
@@ -454,7 +467,7 @@ def _two_rumors(subject: Subject, case: Case) -> Finding:
     node.hear(1, Tell(OTHER))
     told = {one.message.body for one in _tellings(_rounds(node, case, 2))}
     return ask(
-        "two hot rumors are both told",
+        "two hot rumors are both sent",
         told == {NEWS, OTHER}, "both texts within two rounds",
         f"{len(told)} of 2 texts", "go through all of self.hot in each round",
     )  # fmt: skip
@@ -469,8 +482,8 @@ def _counts_apart(subject: Subject, case: Case) -> Finding:
     told = {one.message.body for one in _tellings(_rounds(node, case, 2))}
     return ask(
         "each rumor has its own count",
-        told == {OTHER}, "the other rumor is told on, and only that",
-        f"told: {', '.join(sorted(map(repr, told))) or 'nothing'}",
+        told == {OTHER}, "only the other rumor is still sent",
+        f"sent: {', '.join(sorted(map(repr, told))) or 'nothing'}",
         "keep a count for each rumor in self.hot, not one for the station",
     )  # fmt: skip
 
@@ -483,7 +496,7 @@ def _strange_answers(subject: Subject, case: Case) -> Finding:
     return ask(
         STRANGE,
         bool(said) and all(one.message == Tell(NEWS, 1) for one in said),
-        "other news is told, and that is all", listed(said, node),
+        "only the hot rumor is sent", listed(said, node),
         "look whether the rumor is in self.hot before you count",
     )  # fmt: skip
 
@@ -510,8 +523,11 @@ def _is_quiet(run: Run) -> bool:
 
 def _why_other_residue(mean: float, law: float) -> str:
     if mean > law:
-        return "too many are left out: does it stop before k peers knew it?"
-    return "too few are left out: does it go on after k peers knew it, or tell more?"
+        return "the residue is too high: does it stop before k replies of Known?"
+    return (
+        "the residue is too low: does it go on after k replies of Known, or send "
+        "extra copies?"
+    )
 
 
 # Checks 3.1 to 3.3: anti-entropy, which reaches those whom rumors miss.
@@ -537,13 +553,15 @@ IDLE = Bands(((1.02, 1.0), (1.3, 0.5), (2.0, 0.2)), floor=0.9)
 
 
 @check(
-    "3.1", "Repair compares, tells what is lacking, and asks for the rest", points=7,
+    "3.1",
+    "Repair does push-pull anti-entropy: it compares, sends and requests",
+    points=7,
     kind="one peer", names=("Repair", "Monger"),
 )  # fmt: skip
 def compares(subject: Subject, case: Case) -> Verdict:
     repair = subject.protocol("Repair", SPEC)
     node = OneNode(repair, config_of(case), NEIGHBORS, case.seed)
-    for text in (NEWS, OTHER):
+    for text in sorted((NEWS, OTHER), key=rumor_id, reverse=True):
         node.hear(0, Tell(text))
     ours = tuple(sorted(map(rumor_id, (NEWS, OTHER))))
     said = node.wait(4 * config_of(case).repair_s)
@@ -558,18 +576,18 @@ def compares(subject: Subject, case: Case) -> Verdict:
             "Digest(tuple(sorted(self.known))) to one of self.pick(), then the timer",
         ),
         ask(
-            "what both hold is not worth a word",
-            bool(digests) and not same, "silence", listed(same, node),
+            "an equal digest gets no reply",
+            bool(digests) and not same, "no message", listed(same, node),
             "compare the two sets of ids first",
         ),
         *_makes_up(node, ours),
         ask(
-            "who wants something gets it, as far as it is there",
+            "a Want is answered with the requested rumors that the node holds",
             _texts(wanted) == [rumor_id(NEWS)] and len(wanted) == 1,
             "one Tell", listed(wanted, node), "for each wanted id that we hold: Tell",
         ),
     )  # fmt: skip
-    return Verdict(findings, case.seed, node.last_events())
+    return Verdict(essential(findings, 2), case.seed, node.last_events())
 
 
 def _makes_up(node: OneNode, ours: tuple[bytes, ...]) -> tuple[Finding, Finding]:
@@ -579,9 +597,10 @@ def _makes_up(node: OneNode, ours: tuple[bytes, ...]) -> tuple[Finding, Finding]
     asked = [one.message for one in mixed if isinstance(one.message, Want)]
     said = listed(mixed, node)
     return (
-        ask(
-            "it tells what the other lacks, and only that",
-            _texts(mixed) == [ours[1]], "one Tell of the text that the digest lacks",
+        Finding(
+            "it sends exactly the rumors that the peer lacks",
+            ((ours[1] in _texts(mixed)) + (_texts(mixed) == [ours[1]])) / 2,
+            "one Tell of the text that the digest lacks",
             said, "for each id that we hold and they do not: Tell",
         ),
         ask(
@@ -593,7 +612,7 @@ def _makes_up(node: OneNode, ours: tuple[bytes, ...]) -> tuple[Finding, Finding]
 
 
 @check(
-    "3.2", "Repair loses nothing in a cut or a crash, and is soon done", points=8,
+    "3.2", "Repair converges quickly after a partition and a crash", points=8,
     kind="lossy", names=("Repair", "Monger"), needs=("3.1",), runs=3,
 )  # fmt: skip
 def mends(subject: Subject, case: Case) -> Verdict:
@@ -609,22 +628,25 @@ def mends(subject: Subject, case: Case) -> Verdict:
     whole = share_of(complete)
     findings = [
         Finding(
-            "after a cut nobody lacks anything",
+            "after the partition every node has both rumors",
             1.0 if whole == 1.0 else 0.0,
             f"{case['nodes']} stations know both texts, in {len(complete)} runs",
             f"in {sum(complete)} of them; {_lacking(last)}",
             "does Repair compare in both directions, and with random peers?", 2.0,
         ),
         Finding(
-            "and that is so soon after it is mended",
+            "it converges soon after the partition heals",
             SETTLES.share(slowest, REFERENCE_PERIODS) if whole == 1.0 else 0.0,
             SETTLES.says(REFERENCE_PERIODS, "periods"), f"{slowest:.1f} periods",
-            "compare once in each period, and tell all that is missing at once",
+            "send a digest in every period, and send all missing rumors at once",
         ),
     ]  # fmt: skip
     curve = Curve("texts still missing", _missing(last))
     chart = Chart(
-        "What is still missing after the cut", "seconds of the run", "texts", (curve,)
+        "Missing rumors during and after the partition",
+        "seconds of the run",
+        "texts",
+        (curve,),
     )
     return Verdict(tuple(findings), last.scenario.seed, last.last_events(), (chart,))
 
@@ -647,11 +669,11 @@ def idles(subject: Subject, case: Case) -> Verdict:
     digests = sum(isinstance(one.message, Digest) for one in said)
     due = nodes * IDLE_PERIODS
     finding = Finding(
-        "where nothing differs, a digest a period is all that is said",
+        "once converged, a node sends only one digest per period",
         IDLE.share(len(said), due) if digests > 0.9 * due else 0.0,
         f"{due:,} digests of {nodes} stations in {IDLE_PERIODS} periods",
         f"{digests:,} digests, {len(said) - digests:,} other messages",
-        "who compares and finds nothing says nothing",
+        "do not reply to a digest that equals yours",
     )
     return Verdict((finding,), case.seed, run.last_events())
 
@@ -719,7 +741,7 @@ def _lacking(run: Run) -> str:
         for text in _published(run)
         if (name, text) not in held
     ]
-    return missing[0] if missing else "nobody lacks anything in the last one"
+    return missing[0] if missing else "no rumor is missing in the last run"
 
 
 def _missing(run: Run) -> tuple[tuple[float, float], ...]:
@@ -767,7 +789,7 @@ def repeats(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "4.2", "Everybody hears it although many messages get lost", points=4, kind="lossy",
+    "4.2", "Every node receives the rumor despite packet loss", points=4, kind="lossy",
     names=("Repair", "Monger"), needs=("3.1",), runs=8, loss=0.3,
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
@@ -781,14 +803,15 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
 
     rate = try_often(everybody_knows, seeds_of(case.seed, case["runs"]), ODDS)
     finding = ask(
-        f"with {case['loss']:.0%} of all messages lost everybody hears it",
+        f"with {case['loss']:.0%} packet loss every node receives the rumor",
         rate.is_enough,
         f"{rate.needed} of {rate.planned} runs within {LOSSY_S:g} s",
         rate,
-        "a lost Want or Tell is made good in a later period: does on_repair go on?",
+        "a later period repairs a lost Want or Tell: does on_repair set its timer "
+        "again?",
     )
     last = runs[-1]
-    picture = (map_of(last, Tell, "Who heard it from whom in the last run"),)
+    picture = (map_of(last, Tell, "The path of the rumor in the last run"),)
     return Verdict((finding,), last.scenario.seed, last.last_events(), picture)
 
 
@@ -812,11 +835,12 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         for text in (news, other)
     ]
     finding = ask(
-        "two texts reach everybody over UDP, with a tenth of all datagrams lost",
+        "two texts reach every node over UDP, with 10% packet loss",
         _both_everywhere(run) and all(knows),
-        f"{SOCKETS} stations are told both within {SOCKETS_S:g} s, and know them",
-        f"{len(_told(run))} of {2 * SOCKETS} told, {sum(knows)} known",
-        "it works in virtual time: does it ask the context alone for time and chance?",
+        f"{SOCKETS} stations receive both within {SOCKETS_S:g} s",
+        f"{len(_told(run))} of {2 * SOCKETS} received, {sum(knows)} known",
+        "it works in virtual time: does it use only the context for time and "
+        "randomness?",
     )
     return Verdict((finding,), case.seed, run.last_events())
 
@@ -868,17 +892,17 @@ def own_run(subject: Subject, case: Case) -> Run:
 
 
 @check(
-    "5.1", "How many stations never heard it in your own run?", points=2,
+    "5.1", "How many stations never received the rumor in your own run?", points=2,
     kind="question", names=("answer_1", "Push"), needs=("1.1",),
 )  # fmt: skip
 def left_out(subject: Subject, case: Case) -> Verdict:
     run = _spread(subject, case)
     truth = case["nodes"] - len(informed(run, Tell))
-    return exact(subject, case, "answer_1", truth, "stations never heard it")
+    return exact(subject, case, "answer_1", truth, "stations never received the rumor")
 
 
 @check(
-    "5.2", "How many hops did the longest way take?", points=2, kind="question",
+    "5.2", "How many hops did the longest path take?", points=2, kind="question",
     names=("answer_2", "Push"), needs=("1.1",),
 )  # fmt: skip
 def farthest(subject: Subject, case: Case) -> Verdict:
@@ -890,28 +914,30 @@ def farthest(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "5.3", "Which share of the tellings was no news?", points=3, kind="question",
+    "5.3", "Which share of the messages were duplicates?", points=3, kind="question",
     names=("answer_3", "Push"), needs=("1.1",),
 )  # fmt: skip
 def wasted(subject: Subject, case: Case) -> Verdict:
     run = _spread(subject, case)
     tellings = run.journal.count("sent", Tell)
     truth = 1 - (len(informed(run, Tell)) - 1) / tellings
-    return near(subject, case, "answer_3", truth, "of the tellings were no news")
+    return near(subject, case, "answer_3", truth, "duplicates, of all messages sent")
 
 
 @check(
-    "5.4", "Which share would be left out with one peer more?", points=3,
+    "5.4", "What would the residue be with a fanout one higher?", points=3,
     kind="question", names=("answer_4",),
 )  # fmt: skip
 def one_more(subject: Subject, case: Case) -> Verdict:
     truth = 1 - reached_by(case["fanout"] + 1)
-    return near(subject, case, "answer_4", truth, "left out with one peer more")
+    return near(
+        subject, case, "answer_4", truth, "the residue with a fanout one higher"
+    )
 
 
 def _spread(subject: Subject, case: Case) -> Run:
     run = own_run(subject, case)
     if len(informed(run, Tell)) < case["nodes"] / 4:
-        reason = "these questions are about a run of your Push that spreads: mend it"
+        reason = "these questions are about a run of your Push that spreads: fix it"
         raise LabError(reason)
     return run

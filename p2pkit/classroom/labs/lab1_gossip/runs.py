@@ -57,6 +57,6 @@ def texts_of(seed: int) -> tuple[bytes, bytes]:
 def map_of(run: Run, tell: type[Any], title: str) -> Overlay:
     """Return a picture of who heard it, and from whom first."""
     heard, first = informed(run, tell), run.journal.first_heard(tell)
-    groups = {n: "heard it" if n in heard else "never heard" for n in run.names}
+    groups = {n: "informed" if n in heard else "not reached" for n in run.names}
     links = tuple((one.peer, name) for name, one in first.items())
     return Overlay(f"{title}: {len(heard)} of {len(groups)}", groups, links)

@@ -72,7 +72,7 @@ class Station:
     ----------
     ctx : Context
         ``ctx.send(peer, message)``, ``ctx.after(delay_s, call)``, ``ctx.emit(event)``,
-        ``ctx.now()``, and ``ctx.rng``, your only source of chance.
+        ``ctx.now()``, and ``ctx.rng``, your only source of randomness.
     config : Config
         Settings.
     view : tuple of Address
@@ -101,7 +101,7 @@ class Station:
 
 
 def rumor_id(body: bytes) -> bytes:
-    """Return the id of a text: a hash, so that nobody can tell another one under it.
+    """Return the id of a text: a hash, so no other text can have that id.
 
     Examples
     --------

@@ -27,7 +27,7 @@ __all__ = [
 
 LAB = Lab(
     slug="lab2_search",
-    title="How do you find a book, when nobody keeps a catalog?",
+    title="Unstructured search: how do you find a book without a catalog?",
     draw=draw,
     checks=checks_in(checks),
     experiment=checks.own_run,
@@ -39,4 +39,4 @@ open = opening(__name__)
 def who_was_asked(run: Run) -> Drawn:
     """Draw who was asked in a run, and by whom first."""
     askers = (act.node for act in run.scenario.acts if act.verb == "search")
-    return Drawn(map_of(run, next(askers, 0), "Who was asked, and by whom first"))
+    return Drawn(map_of(run, next(askers, 0), "The path of the query"))

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from p2pkit.classroom.labs.check import Case, check, exact, near
+from p2pkit.classroom.labs.check import Case, check, essential, exact, near
 from p2pkit.classroom.labs.lab2_search.runs import (
     TITLE,
     depths,
@@ -71,7 +71,7 @@ LISTED = "go through self.view, and leave out the sender"
 
 
 @check(
-    "1.1", "Flood asks all neighbors but the one that it heard it from", points=6,
+    "1.1", "Flood forwards a query to all neighbors except the sender", points=6,
     kind="one peer", names=("Flood",),
 )  # fmt: skip
 def passes_on(subject: Subject, case: Case) -> Verdict:
@@ -81,7 +81,7 @@ def passes_on(subject: Subject, case: Case) -> Verdict:
     own = _own_question(subject, case)
     findings = (
         ask(
-            "a question goes on to every neighbor",
+            "a query goes on to every neighbor",
             set(others) <= {one.to for one in said}, f"{NEIGHBORS - 1} neighbors",
             listed(said, node), LISTED,
         ),
@@ -103,7 +103,7 @@ def passes_on(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "1.2", "Flood leaves alone what it has seen, and what has come far enough",
+    "1.2", "Flood drops duplicates and queries whose TTL has expired",
     points=6, kind="one peer", names=("Flood",), needs=("1.1",),
 )  # fmt: skip
 def stops(subject: Subject, case: Case) -> Verdict:
@@ -115,31 +115,31 @@ def stops(subject: Subject, case: Case) -> Verdict:
     came_back = _comes_back(subject, case)
     findings = (
         ask(
-            "the same question again leads to nothing",
-            bool(first) and not again, "silence", listed(again, node),
-            "keep the ids of the questions in self.seen", 2.0,
+            "a duplicate query is dropped",
+            bool(first) and not again, "no message", listed(again, node),
+            "keep the ids of the queries in self.seen", 2.0,
         ),
         ask(
-            "another question is another question",
+            "a query with another id is forwarded",
             bool(other), "it goes on", listed(other, node),
             "remember the id, not that there was one",
         ),
         ask(
             "where the TTL is 1, it ends",
-            bool(first) and not last, "silence", listed(last, node),
+            bool(first) and not last, "no message", listed(last, node),
             "a TTL of 1 has been used up by the link that it came by", 2.0,
         ),
         ask(
-            "its own question that comes back leads to nothing",
-            not came_back, "silence", listed(came_back, node),
-            "who asks has seen the question, too",
+            "its own query is dropped when it comes back",
+            not came_back, "no message", listed(came_back, node),
+            "the origin must add its own query to self.seen",
         ),
     )  # fmt: skip
-    return Verdict(findings, case.seed, node.last_events())
+    return Verdict(essential(findings, 0), case.seed, node.last_events())
 
 
 @check(
-    "1.3", "Flood answers who asks for what is on its shelf", points=4, kind="one peer",
+    "1.3", "Flood sends a hit if it has the title", points=4, kind="one peer",
     names=("Flood",), needs=("1.1",),
 )  # fmt: skip
 def answers(subject: Subject, case: Case) -> Verdict:
@@ -151,13 +151,13 @@ def answers(subject: Subject, case: Case) -> Verdict:
     hits = [(one.to, one.message) for one in said if isinstance(one.message, Hit)]
     findings = (
         ask(
-            "who has the title tells the asker, with the links that it took",
+            "a node with the title sends the asker a Hit with the hop count",
             hits == [(ASKER, Hit(TITLE, 3))], "one Hit(text, hops=3) to the asker",
             listed(said, node), "it has crossed query.hops links, and one more",
         ),
         ask(
-            "once for each question",
-            bool(hits) and not again, "silence on a copy", listed(again, node),
+            "once for each query",
+            bool(hits) and not again, "no message on a copy", listed(again, node),
             "look at self.seen before the shelf",
         ),
         ask(
@@ -170,7 +170,7 @@ def answers(subject: Subject, case: Case) -> Verdict:
         ask(
             "where the TTL is 1 as well",
             [one.message for one in near] == [Hit(TITLE, 7)], "a hit alone",
-            listed(near, node), "the TTL ends the way, not the answer",
+            listed(near, node), "the TTL stops forwarding, not the hit",
         ),
     )  # fmt: skip
     return Verdict(findings, case.seed, node.last_events())
@@ -196,7 +196,8 @@ def price(subject: Subject, case: Case) -> Verdict:
                 f"on {name} a flood reaches all, for 2E - n + 1 messages", ok,
                 f"2 x {len(links)} - {nodes} + 1 = {law:,}, and {nodes} libraries",
                 f"{sent:,} messages, {met} libraries",
-                "more: is something said twice or back? Less: is somebody left out?",
+                "too many: is a query sent twice or back? Too few: is a neighbor "
+                "left out?",
             )
         )  # fmt: skip
         events = events if not findings[-1].holds and events else run.last_events()
@@ -221,11 +222,11 @@ def horizon(subject: Subject, case: Case) -> Verdict:
         said += f"TTL {ttl}: {len(met)} instead of {law.reached}. " * (not right[-1])
     assert run is not None, "there are three runs"
     finding = Finding(
-        "with a TTL of t all are asked who are within t links, and nobody else",
+        "a TTL of t reaches exactly the nodes within t hops",
         share_of(right), "breadth-first search, for t of 1, 2 and 3",
         said or "exactly those", "what TTL does the asker itself send out?",
     )  # fmt: skip
-    picture = (map_of(run, asker, "Who was asked with a TTL of 3"),)
+    picture = (map_of(run, asker, "Nodes reached with a TTL of 3"),)
     return Verdict((finding,), case.seed, run.last_events(), picture)
 
 
@@ -255,10 +256,10 @@ def _own_question(subject: Subject, case: Case) -> Finding:
         for one in said
     ]
     return ask(
-        "who asks sends it to all neighbors, with its own address and the full TTL",
+        "the origin sends to all neighbors, with its own address and the full TTL",
         bool(right) and all(right) and [one.to for one in said] == list(node.neighbors),
         f"{NEIGHBORS} times Query(id, text, me, ttl={config_of(case).ttl}, hops=0)",
-        listed(said, node), "search() makes the question, and remembers its id",
+        listed(said, node), "search() makes the query, and remembers its id",
     )  # fmt: skip
 
 
@@ -287,7 +288,7 @@ def _star(node: OneNode, said: list[Said]) -> Overlay:
     names = [node.name_of(one) for one in node.neighbors]
     groups = {name: "asked" if name in asked else "not asked" for name in names}
     links = tuple(("your node", name) for name in names if name in asked)
-    title = "Whom your node asked; neighbor 1 brought the question"
+    title = "Where your node forwarded the query from neighbor 1"
     return Overlay(title, {"your node": "your node", **groups}, links)
 
 
@@ -299,7 +300,7 @@ BANDS = Bands(((1.05, 1.0), (1.5, 0.5), (2.5, 0.2)), floor=0.95)
 
 
 @check(
-    "2.1", "Ring asks near first, and farther only if nothing came", points=6,
+    "2.1", "Ring raises the TTL only while there is no hit", points=6,
     kind="one peer", names=RING, needs=("1.1",),
 )  # fmt: skip
 def widens(subject: Subject, case: Case) -> Verdict:
@@ -316,8 +317,8 @@ def widens(subject: Subject, case: Case) -> Verdict:
             "it asks all neighbors, ring after ring",
             [len(said) for said in rings[: len(config.ttls)]]
             == [RING_NEIGHBORS] * len(config.ttls),
-            f"{RING_NEIGHBORS} questions a ring, a ring each {config.patience_s:g} s",
-            f"{[len(said) for said in rings]} questions",
+            f"{RING_NEIGHBORS} queries a ring, a ring each {config.patience_s:g} s",
+            f"{[len(said) for said in rings]} queries",
             "set the timer for the next ring when you send one",
         ),
         ask(
@@ -327,15 +328,15 @@ def widens(subject: Subject, case: Case) -> Verdict:
             "self.config.ttls, in order",
         ),
         ask(
-            "and is a question of its own",
+            "and is a query of its own",
             len(ids) > 1 and len(set(ids)) == len(ids), "a new id for each ring",
             f"{len(set(ids))} ids in {len(ids)} rings",
-            "with the old id nobody would pass it on: they have seen it",
+            "with the old id, the neighbors would drop it as a duplicate",
         ),
         _after_hit(subject, case),
         ask(
             "after the last ring it gives up",
-            bool(ids) and not after, "silence", listed(after, node),
+            bool(ids) and not after, "no message", listed(after, node),
             "is there a ring left?",
         ),
     )  # fmt: skip
@@ -366,7 +367,7 @@ def costs_rings(subject: Subject, case: Case) -> Verdict:
         ),
     )  # fmt: skip
     last = searches[-1]
-    picture = (map_of(last.run, last.asker, "Who was asked in the last search"),)
+    picture = (map_of(last.run, last.asker, "Nodes reached in the last search"),)
     return Verdict(findings, last.run.scenario.seed, last.run.last_events(), picture)
 
 
@@ -413,9 +414,9 @@ def _after_hit(subject: Subject, case: Case) -> Finding:
     more = node.wait(10 * config.patience_s)
     return ask(
         "after a hit it asks no more",
-        bool(asked) and not more, "silence",
+        bool(asked) and not more, "no message",
         listed(more, node) if asked else "nothing was asked before",
-        "look at self.hits when the timer rings", 2.0,
+        "check self.hits when the timer fires", 2.0,
     )  # fmt: skip
 
 
@@ -479,7 +480,7 @@ def steps(subject: Subject, case: Case) -> Verdict:
         ask(
             "the second walker that comes by goes on as well",
             len(again) == 1, "one Walk", listed(again, node),
-            "walkers cross each other's way: nothing is remembered here",
+            "walkers may visit a node twice: do not suppress duplicates",
         ),
     )  # fmt: skip
     return Verdict(findings, case.seed, node.last_events())
@@ -502,7 +503,7 @@ def ends(subject: Subject, case: Case) -> Verdict:
     findings = (
         ask(
             "with its last step a walker ends",
-            len(on) == 1 and not tired, "silence where steps is 1",
+            len(on) == 1 and not tired, "no message where steps is 1",
             listed(tired, node), "a walker with steps=1 has used them up",
         ),
         ask(
@@ -512,7 +513,7 @@ def ends(subject: Subject, case: Case) -> Verdict:
             listed(home, node), "it has crossed walk.hops links, and one more",
         ),
         ask(
-            "who asks sends them out, with all their steps",
+            "the origin sends all walkers, each with all its steps",
             [one.message for one in sent]
             == [Walk(TITLE, me, config.steps, 0)] * config.walkers,
             f"{config.walkers} times Walk(text, me, steps={config.steps}, hops=0)",
@@ -541,18 +542,19 @@ def meets(subject: Subject, case: Case) -> Verdict:
         ask(
             "walkers that find nothing take all their steps",
             set(costs) == {price}, f"{case['walkers']} x {case['steps']} = {price}",
-            f"{min(costs)} to {max(costs)} messages", "nobody stops early, or splits",
+            f"{min(costs)} to {max(costs)} messages",
+            "a walker must neither stop early nor split",
         ),
         Finding(
             "they meet as many libraries as random walkers do",
             1.0 if abs(mean - law) <= room else 0.0,
-            f"{law:.1%} of {nodes}, give or take {room:.1%}",
+            f"{law:.1%} of {nodes}, plus or minus {room:.1%}",
             f"{mean:.1%} in {len(shares)} runs",
             "too few: do they go back and forth, or all the same way?",
         ),
     )  # fmt: skip
     last, asker = runs[-1]
-    picture = (map_of(last, asker, "Whom the walkers met in the last run"),)
+    picture = (map_of(last, asker, "Nodes that the walkers visited in the last run"),)
     return Verdict(findings, last.scenario.seed, last.last_events(), picture)
 
 
@@ -701,7 +703,7 @@ def _repeats(
 
 
 @check(
-    "4.2", "Ring finds although many messages get lost", points=5, kind="lossy",
+    "4.2", "Ring finds the title despite packet loss", points=5, kind="lossy",
     names=RING, needs=("2.1",), runs=8, loss=0.2,
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
@@ -717,7 +719,8 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
 
     rate = try_often(finds, seeds_of(case.seed, case["runs"]), ODDS)
     finding = ask(
-        f"with {case['loss']:.0%} of all messages lost a ring finds what four have",
+        f"with {case['loss']:.0%} packet loss, an expanding ring finds a title with "
+        "four replicas",
         rate.is_enough, f"{rate.needed} of {rate.planned} searches", rate,
         "if a ring brings nothing, is the next one asked, whatever was lost?",
     )  # fmt: skip
@@ -725,7 +728,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "4.3", "A flood reaches all who are alive", points=5, kind="lossy",
+    "4.3", "A flood reaches all live nodes", points=5, kind="lossy",
     names=("Flood",), needs=("1.1", "1.2"),
 )  # fmt: skip
 def survives_deaths(subject: Subject, case: Case) -> Verdict:
@@ -741,10 +744,10 @@ def survives_deaths(subject: Subject, case: Case) -> Verdict:
     met = depths(run, asker)
     finding = ask(
         "with a third of all libraries dead a flood reaches the others",
-        met == law.depth, f"{law.reached} libraries, by the shortest ways",
+        met == law.depth, f"{law.reached} libraries, by shortest paths",
         f"{len(met)} libraries", "nothing that was sent to a dead one may be missed",
     )  # fmt: skip
-    picture = (map_of(run, asker, "Who was asked, a third being dead"),)
+    picture = (map_of(run, asker, "Nodes reached after a third have crashed"),)
     return Verdict((finding,), case.seed, run.last_events(), picture)
 
 
@@ -765,22 +768,22 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     sent, met = run.journal.count("sent", Query), len(depths(run, asker))
     findings = (
         ask(
-            "a flood over UDP costs what the law says, whoever was first",
+            "a flood over UDP costs 2E - n + 1 messages, in any order of arrival",
             sent == law and met == nodes, f"{law} messages, {nodes} libraries",
             f"{sent} messages, {met} libraries",
             "it does in virtual time: does it need messages in a certain order?", 2.0,
         ),
         ask(
-            "and the hit comes home",
+            "the hit reaches the asker",
             was_found(run, asker), "a hit",
-            f"{run.ask(asker, 'found', TITLE)} hits", "who has it tells query.asker",
+            f"{run.ask(asker, 'found', TITLE)} hits", "send the Hit to query.asker",
         ),
     )  # fmt: skip
     return Verdict(findings, case.seed, run.last_events())
 
 
 def _is_over(run: Run) -> bool:
-    """Tell whether a tenth of a second has passed without a message."""
+    """Return whether a tenth of a second has passed without a message."""
     entries = run.journal.entries
     return bool(entries) and run.journal.now() - entries[-1].at_s > 0.1
 
@@ -800,14 +803,14 @@ def own_run(subject: Subject, case: Case) -> Run:
 
 
 @check(
-    "5.1", "How many questions of your own run were duplicates?", points=2,
+    "5.1", "How many queries of your own run were duplicates?", points=2,
     kind="question", names=("answer_1", "Flood"), needs=("1.1",),
 )  # fmt: skip
 def duplicates(subject: Subject, case: Case) -> Verdict:
     run = _spread(subject, case)
     news = len(depths(run, case["asker"])) - 1
     truth = run.journal.count("heard", Query) - news
-    return exact(subject, case, "answer_1", truth, "questions were duplicates")
+    return exact(subject, case, "answer_1", truth, "queries were duplicates")
 
 
 @check(
@@ -844,6 +847,6 @@ def one_link_more(subject: Subject, case: Case) -> Verdict:
 def _spread(subject: Subject, case: Case) -> Run:
     run = own_run(subject, case)
     if len(depths(run, case["asker"])) < case["nodes"] / 2:
-        reason = "these questions are about a run of your Flood that spreads: mend it"
+        reason = "these questions are about a run of your Flood that spreads: fix it"
         raise LabError(reason)
     return run

@@ -28,9 +28,9 @@ Count = Annotated[int, Meta(ge=0, le=65_535)]
 
 
 class Query(Message, frozen=True):
-    """A question that floods: who asks for what, and how far it may still go."""
+    """A flooded query: its origin, its title, and its remaining TTL."""
 
-    id: QueryId  # the question's own, drawn by who asks
+    id: QueryId  # drawn at random by the asker
     text: Text  # the title that is looked for
     asker: Address  # where hits go
     ttl: Count  # links that it may cross, the one that it comes by included
@@ -38,7 +38,7 @@ class Query(Message, frozen=True):
 
 
 class Walk(Message, frozen=True):
-    """A question that walks: as `Query`, with steps in place of the TTL, and no id."""
+    """A random walker: as `Query`, with steps in place of the TTL, and no id."""
 
     text: Text
     asker: Address
@@ -79,7 +79,7 @@ class Library:
     ----------
     ctx : Context
         ``ctx.send(peer, message)``, ``ctx.after(delay_s, call)``, ``ctx.emit(event)``,
-        ``ctx.me.address``, and ``ctx.rng``, your only source of chance.
+        ``ctx.me.address``, and ``ctx.rng``, your only source of randomness.
     config : Config
         Settings.
     view : tuple of Address
@@ -87,7 +87,7 @@ class Library:
     shelf : dict
         The titles that are here.
     hits : dict
-        By title, how many hits have come home.
+        By title, how many hits have arrived.
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
@@ -105,11 +105,11 @@ class Library:
         self.shelf[text] = True
 
     def found(self, text: str) -> int:
-        """Return how many hits for a title have come home."""
+        """Return how many hits for a title have arrived."""
         return self.hits.get(text, 0)
 
     def new_id(self) -> bytes:
-        """Return an id for a new question."""
+        """Return an id for a new query."""
         return self.ctx.rng.randbytes(ID_BYTES)
 
     def receive(self, sender: Address, message: Query | Walk | Hit) -> None:
@@ -123,10 +123,10 @@ class Library:
             self.on_walk(sender, message)
 
     def on_query(self, sender: Address, query: Query) -> None:
-        """Handle a question that floods; here nothing happens."""
+        """Handle a flooded query; here nothing happens."""
 
     def on_walk(self, sender: Address, walk: Walk) -> None:
-        """Handle a question that walks; here nothing happens."""
+        """Handle a random walker; here nothing happens."""
 
 
 class Parameters(Settings, frozen=True, kw_only=True):

@@ -25,7 +25,7 @@ __all__ = [
 
 LAB = Lab(
     slug="lab3_chord",
-    title="Who owns a key, when everybody knows only a few others?",
+    title="Chord: which node owns a key, when each knows only a few others?",
     draw=draw,
     checks=checks_in(checks),
     experiment=checks.own_run,

@@ -9,7 +9,7 @@ from math import log2
 from statistics import fmean
 from typing import Any
 
-from p2pkit.classroom.labs.check import Case, check, found
+from p2pkit.classroom.labs.check import Case, check, essential, found
 from p2pkit.classroom.labs.lab3_chord.wire import (
     SPEC,
     Ask,
@@ -38,6 +38,7 @@ from p2pkit.harness import (
     Scenario,
     Subject,
     Verdict,
+    apart,
     ask,
     listed,
     play_on_sockets,
@@ -101,7 +102,7 @@ def walk(after: int, upto: int, bits: int) -> list[int]:
 
 
 @check(
-    "1.1", "within tells what lies between two ids, around the ring", points=6,
+    "1.1", "within tests whether an id is in an interval of the ring", points=6,
     kind="one peer", names=("within",),
 )  # fmt: skip
 def lies_within(subject: Subject, case: Case) -> Verdict:
@@ -132,7 +133,7 @@ def lies_within(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "1.2", "a newcomer is handed the keys that are its own, and no others", points=4,
+    "1.2", "a new node is handed the keys that are its own, and no others", points=4,
     kind="one peer", names=("handed_over", "within"),
 )  # fmt: skip
 def hands_over(subject: Subject, case: Case) -> Verdict:
@@ -144,12 +145,12 @@ def hands_over(subject: Subject, case: Case) -> Verdict:
     trials: list[tuple[str, int, int, int]] = [
         ("in the middle of the ring", ids[place], ids[place + 1], ids[place + 2]),
         (
-            "where the newcomer stands before zero, the owner after",
+            "where the new node is before zero, the owner after",
             ids[-2],
             ids[-1],
             ids[0],
         ),
-        ("where the newcomer stands after zero", ids[-1], ids[0], ids[1]),
+        ("where the new node is after zero", ids[-1], ids[0], ids[1]),
     ]
     for claim, before, new, owner in trials:
         held = _keys(before, owner, bits, rng)
@@ -157,11 +158,11 @@ def hands_over(subject: Subject, case: Case) -> Verdict:
         said = subject.call("handed_over", held, new, owner, before, bits)
         findings.append(
             ask(
-                f"the newcomer gets its keys {claim}",
+                f"the new node gets its keys {claim}",
                 isinstance(said, list) and sorted(said) == sorted(right),
                 f"{len(right)} of {len(held)} keys: those in ({before}, {new}]",
                 _says(said, right),
-                "the newcomer owns what lies between its predecessor and itself",
+                "the new node owns what lies between its predecessor and itself",
             )
         )
     return Verdict(tuple(findings), case.seed, pictures=(_ring(ids, place),))
@@ -234,7 +235,11 @@ def _ring(ids: list[int], place: int) -> Overlay:
     groups[names[ids[place + 1]]] = "newcomer"
     groups[names[ids[place + 2]]] = "owner so far"
     links = tuple((names[a], names[b]) for a, b in next_of(ids).items())
-    return Overlay("The ring, and who gives keys to whom", groups, links)
+    return Overlay(
+        "The ring, with the joining node and the previous owner of its keys",
+        groups,
+        links,
+    )
 
 
 # Checks 2.1, 2.2 and 3.1: one member among neighbors that the check plays.
@@ -342,7 +347,7 @@ def finds(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "2.2", "Ring follows who stands between, and heeds who notifies", points=10,
+    "2.2", "Ring stabilizes: it updates its successor and predecessor", points=10,
     kind="one peer", names=RING, needs=("2.1",),
 )  # fmt: skip
 def stabilizes(subject: Subject, case: Case) -> Verdict:
@@ -355,20 +360,22 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
         new = stand.midway(stand.me, first)
         findings += [
             _stays(stand, first, None, f"an empty answer changes nothing{where}"),
-            _stays(stand, first, stand.me, f"it is told of itself: all is well{where}"),
+            _stays(stand, first, stand.me,
+            f"a reply that names this node changes nothing{where}"
+            ),
             _stays(stand, first, stand.after[-1],
-                   f"who stands elsewhere is not followed{where}"),
+                   f"a node outside the interval is not adopted{where}"),
         ]  # fmt: skip
         said = stand.neighbors(first, new, [])
         findings.append(
             ask(
-                f"who stands between is the new successor, and is notified{where}",
+                f"a node in between becomes the successor, and is notified{where}",
                 stand.table()["successor"] == new.id
                 and [(one.to, one.message) for one in said]
                 == [(new.address, Notify(stand.me))],
                 f"successor {new.id}, and Notify(me) to it alone",
                 f"successor {stand.table()['successor']}; {listed(said, stand.node)}",
-                "first decide who is your successor, then notify that one", 2.0,
+                "update the successor first, then notify it", 2.0,
             )
         )  # fmt: skip
         events = stand.node.last_events()
@@ -377,7 +384,9 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "3.1", "Fingered goes as far as it can without passing the key", points=8,
+    "3.1",
+    "Fingered routes to the closest preceding node in its finger table",
+    points=8,
     kind="one peer", names=FINGERED, needs=("2.1",),
 )  # fmt: skip
 def jumps(subject: Subject, case: Case) -> Verdict:
@@ -387,8 +396,8 @@ def jumps(subject: Subject, case: Case) -> Verdict:
     for place, where in ((6, ""), (OTHERS, " on the other side of zero")):
         stand = Stand(fingered, case, place)
         asked = _teach(stand, case["bits"])
-        if place != OTHERS:
-            findings += _taught(stand, asked, case["bits"])
+        if place == OTHERS:  # where the fingers wrap around
+            findings[:0] = _taught(stand, asked, case["bits"])
         known = {stand.after[0].id, *stand.table()["fingers"].values()}
         for far in (3, 6, 11):
             target = stand.after[far]
@@ -402,7 +411,7 @@ def jumps(subject: Subject, case: Case) -> Verdict:
                              said, stand, passed, right, 0.5)
                 )  # fmt: skip
         events = stand.node.last_events()
-    return Verdict(tuple(findings), case.seed, events)
+    return Verdict(essential(findings, 1), case.seed, events)
 
 
 def _exactly(
@@ -426,7 +435,7 @@ def _alone(ring: type[Any], case: Case) -> Finding:
     said = node.hear(asker.address, Find(3, 40, asker))
     me = Contact(5, node.ctx.me.address)
     return ask(
-        "who is alone owns everything",
+        "a single node owns every key",
         [(one.to, one.message) for one in said]
         == [(asker.address, Found(3, 40, me, 0))],
         "Found with this member as the owner", listed(said, node),
@@ -441,9 +450,9 @@ def _stays(stand: Stand, first: Contact, told: Contact | None, claim: str) -> Fi
         claim,
         stays and [(one.to, one.message) for one in said]
         == [(first.address, Notify(stand.me))],
-        f"successor {first.id} stays, and is told Notify(me)",
+        f"successor {first.id} stays, and receives Notify(me)",
         f"successor {stand.table()['successor']}; {listed(said, stand.node)}",
-        "follow message.predecessor only if it stands between you and your successor",
+        "follow message.predecessor only if it is between you and your successor",
     )  # fmt: skip
 
 
@@ -452,9 +461,9 @@ def _heeds(ring: type[Any], case: Case) -> list[Finding]:
     last, before = stand.after[-1], stand.after[-2]
     findings = []
     for peer, right, claim in (
-        (before, before, "the first who notifies is the predecessor"),
-        (last, last, "who stands nearer takes its place"),
-        (before, last, "who stands further away does not"),
+        (before, before, "the first node that notifies becomes the predecessor"),
+        (last, last, "a closer node replaces it"),
+        (before, last, "a more distant node does not"),
         (stand.me, last, "it does not become its own predecessor"),
     ):
         said = stand.node.hear(peer.address, Notify(peer))
@@ -462,7 +471,7 @@ def _heeds(ring: type[Any], case: Case) -> list[Finding]:
         findings.append(
             ask(
                 claim, now == right.id and not said,
-                f"predecessor {right.id}, and silence",
+                f"predecessor {right.id}, and no message",
                 f"predecessor {now}; {listed(said, stand.node)}",
                 f"you are {stand.id}: is the peer between your predecessor and you?",
             )
@@ -505,12 +514,12 @@ def _taught(stand: Stand, asked: list[int], bits: int) -> list[Finding]:
         ask(
             "it looks up me.id + 2**i, around the ring", bool(asked) and not odd,
             f"keys such as {min(starts)}",
-            f"{len(asked)} questions, {len(odd)} of them for other keys",
+            f"{len(asked)} lookups, {len(odd)} of them for other keys",
             "the start of finger i is (self.me.id + 2**i) % 2**bits", 2.0,
         ),
         ask(
             "finger i is the owner of me.id + 2**i", right == far,
-            f"fingers {far} are right, as nobody nearer is known for them",
+            f"entries {far} of the finger table are correct",
             f"{len(right)} of {len(far)} are",
             "take the next number in each call, and begin again after the last", 2.0,
         ),
@@ -796,11 +805,12 @@ def closes(subject: Subject, case: Case) -> Verdict:
         _rate(
             f"{case['nodes']} members form one ring, {CLOSE_ROUNDS} rounds after the "
             "last has joined", rate,
-            "look at the picture: whose arrow leaves somebody out? Do on_neighbors and "
-            "on_notify both take who is nearer?", 3.0,
+            "see in the picture which arrow skips a node. Do on_neighbors and "
+            "on_notify both prefer the closer node?",
+            3.0,
         ),
         ask(
-            "while others join, whoever was on the ring stays on it",
+            "the ring stays connected while nodes join",
             not any(one.broke_s for one in watched), "an unbroken ring at any time",
             _first_break(watched), "never give up a successor for one further away",
         ),
@@ -817,7 +827,7 @@ def closes(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "3.2", "a question makes about half of log2 N hops", points=20, kind="cost",
+    "3.2", "a lookup takes about half of log2 N hops", points=20, kind="cost",
     names=FINGERED, needs=("2.1", "3.1"), nodes=64, lookups=80,
 )  # fmt: skip
 def hops(subject: Subject, case: Case) -> Verdict:
@@ -833,7 +843,7 @@ def hops(subject: Subject, case: Case) -> Verdict:
         means.append(mean_hops(last, acts))
         shares.append(BANDS.share(means[-1], half_log(nodes)))
     chart = Chart(
-        "Ways of a question to the member before its key",
+        "Hops of a lookup to the key's predecessor",
         "members",
         "hops (mean)",
         (
@@ -842,7 +852,7 @@ def hops(subject: Subject, case: Case) -> Verdict:
         ),
     )
     costly = Finding(
-        "a question makes half of log2 N hops",
+        "a lookup takes half of log2 N hops",
         0.0 if wrong else fmean(shares),
         f"for {sizes[-1]} members {BANDS.says(half_log(sizes[-1]), 'hops')}",
         "; ".join(f"{m:.2f} of {n}" for m, n in zip(means, sizes, strict=True))
@@ -865,11 +875,16 @@ members with 60 lookups each; without fingers it is ten times as much at 64 memb
 
 
 @check(
-    "4.1", "a ring closes again when all but one of a list have crashed", points=12,
+    "4.1",
+    "the ring recovers when all but one node of a successor list crash",
+    points=12,
     kind="lossy", names=LASTING, needs=("2.1", "2.2"), runs=4,
 )  # fmt: skip
 def survives(subject: Subject, case: Case) -> Verdict:
     lasting = subject.protocol("Lasting", SPEC)
+    rules = _renews(lasting, case), apart(DROPS, lambda: _drops(lasting, case))
+    if not all(one.holds for one in rules):  # whole rings would only obscure the cause
+        return Verdict(rules, case.seed)
     healed: list[Watch] = []
 
     def trial(seed: int) -> bool:
@@ -886,14 +901,17 @@ def survives(subject: Subject, case: Case) -> Verdict:
         _rate(
             f"{case['successors'] - 1} neighbors crash at once, and others elsewhere: "
             f"{HEAL_ROUNDS} rounds later the ring is closed", rate,
-            "when a successor is silent, drop it and take the next of your list", 3.0,
+            "when the successor times out, drop it and take the next of the "
+            "successor list",
+            3.0,
         ),
         Finding(
-            "lookups find the owner among those who are left",
+            "lookups find the owner among the live nodes",
             ramp(right / of, 0.7, case.given.get("enough", 1.0)),
             f"{case.given.get('enough', 1.0):.0%} of {of}", f"{right} of them",
-            "a finger that is dead swallows questions: drop it when you hear that it "
-            "is silent, and look it up again", 2.0,
+            "a dead finger loses lookups: remove it from the finger table when it "
+            "times out",
+            2.0,
         ),
         ask(
             "lists are full again", min(length) >= case.given.get("full", 1.0),
@@ -901,15 +919,58 @@ def survives(subject: Subject, case: Case) -> Verdict:
             f"{min(length):.0%} of the members have that",
             "your list is your successor, and then the start of its list",
         ),
+        *rules,
     )  # fmt: skip
     return Verdict(
         findings, last.seed, last.run.last_events(), (circle(last.run, last.plan),)
     )
 
 
+def _renews(lasting: type[Any], case: Case) -> Finding:
+    stand, wrong = Stand(lasting, case), ""
+    first, *rest = stand.after
+    new = stand.midway(stand.me, first)
+    for before, theirs, ours in (
+        (stand.me, rest, [first, *rest]),
+        (stand.me, [rest[0], stand.me], [first, rest[0]]),
+        (new, rest, [new, first, *rest]),
+    ):
+        stand.neighbors(first, before, theirs[: case["successors"]])
+        right = [one.id for one in ours[: case["successors"]]]
+        if (got := stand.table()["successors"]) != right:
+            wrong = f"{got} instead of {right}"
+    return ask(
+        "the successor list is the successor, then its list, without this node",
+        not wrong, "the right list after each of three replies", wrong,
+        "a node that has joined in between comes first, and `sender` second",
+    )  # fmt: skip
+
+
+DROPS = "a successor that times out leaves the successor list and the finger table"
+
+
+def _drops(lasting: type[Any], case: Case) -> Finding:
+    stand = Stand(lasting, case)
+    first, second = stand.after[:2]
+    _teach(stand, case["bits"])
+    fingers = {n: one for n, one in stand.table()["fingers"].items() if one != first.id}
+    for _ in range(3 * STEPS):
+        if stand.table()["successor"] == first.id:
+            stand.node.wait(STEP_S)
+    table = stand.table()
+    stand.node.wait(HEAL_ROUNDS)  # the list runs empty, which must raise no error
+    return ask(
+        DROPS,
+        table["successor"] == second.id and first.id not in table["successors"]
+        and table["fingers"] == fingers,
+        f"successor {second.id}, no entry for {first.id}, other fingers unchanged",
+        table, "filter self.successors and self.fingers, then take the next successor",
+    )  # fmt: skip
+
+
 @check(
     "4.2", "the same seed gives the same run, wherever the members are", points=4,
-    kind="simulated", names=LASTING, needs=("2.1", "2.2"), nodes=16,
+    kind="simulated", names=LASTING, needs=("2.2", "3.1"), nodes=16,
 )  # fmt: skip
 def repeats(subject: Subject, case: Case) -> Verdict:
     lasting = subject.protocol("Lasting", SPEC)
@@ -922,7 +983,7 @@ def repeats(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "4.3", "Lasting closes its ring on real sockets as well", points=8, kind="sockets",
-    names=LASTING, needs=("2.3",), nodes=10,
+    names=LASTING, needs=("2.3", "3.1"), nodes=10,
 )  # fmt: skip
 def meets_sockets(subject: Subject, case: Case) -> Verdict:
     lasting, nodes = subject.protocol("Lasting", SPEC), case["nodes"]
@@ -1005,7 +1066,7 @@ def own_run(subject: Subject, case: Case) -> Run:
 
 @check(
     "5.1", "you can read your own run", points=10, kind="question",
-    names=("answer_1", "answer_2", "answer_3", "answer_4", *LASTING),
+    names=("answer_1", "answer_2", "answer_3", "answer_4", *LASTING), needs=("3.1",),
 )  # fmt: skip
 def answers(subject: Subject, case: Case) -> Verdict:
     run = own_run(subject, case)
@@ -1013,11 +1074,11 @@ def answers(subject: Subject, case: Case) -> Verdict:
     last = (1 << case["bits"]) - 1
     findings = (
         found(subject, "answer_1", owner_of(last, run.scenario.ids), 0,
-                f"who owned key {last} before the crash"),
+                f"the owner of key {last} before the crash"),
         found(subject, "answer_2", count_right(run, range(LOOKUPS)), 0,
                 f"how many of the {LOOKUPS} lookups found the living owner"),
         found(subject, "answer_3", fmean(hops) if hops else -1, 0.02,
-                "how many hops the answered ones took, in the mean"),
+                "how many hops the answered ones took, on average"),
         found(subject, "answer_4", 0.5, 0.05,
                 "how many hops more it will be for twice as many members"),
     )  # fmt: skip

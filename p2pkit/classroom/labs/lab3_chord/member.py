@@ -1,4 +1,4 @@
-"""What the classes of lab 3 begin with: lookups that end, and who is silent.
+"""What the classes of lab 3 begin with: lookups with retries, and timeouts.
 
 A member calls what students write: `on_find`, `on_neighbors`, `on_notify`, `next_hop`,
 `fix_fingers` and `on_silence`. What they do not write does nothing.
@@ -40,9 +40,9 @@ class Member:
     me : Contact
         Your own ``id`` and ``address``.
     successor : Contact
-        Who comes next on the ring; yourself while you know of nobody.
+        The next node on the ring; yourself while you know no other.
     predecessor : Contact or None
-        Who stands before you, if you know.
+        The previous node on the ring, if known.
     fingers : dict of int to Contact
         Shortcuts: number i is the owner of ``me.id + 2**i``.
     successors : list of Contact
@@ -65,7 +65,7 @@ class Member:
     # What you may use.
 
     def answer(self, find: Find, owner: Contact) -> None:
-        """Tell the asker of `find` who owns the key."""
+        """Send the key's owner to the asker of `find`."""
         found = Found(find.tag, find.key, owner, find.hops)
         if find.asker.address == self.me.address:
             self._on_found(found)
@@ -78,7 +78,7 @@ class Member:
         self.ctx.send(to.address, on)
 
     def notify(self, to: Contact) -> None:
-        """Tell a member that you stand right before it."""
+        """Notify a member that you may be its predecessor."""
         self.ctx.send(to.address, Notify(self.me))
 
     def lookup(self, key: int, then: Callable[[Contact], None]) -> None:
@@ -91,16 +91,16 @@ class Member:
         """Answer, or pass it on."""
 
     def on_neighbors(self, sender: Contact, message: Neighbors) -> None:
-        """Hear from your successor who is around it."""
+        """Handle your successor's predecessor and successor list."""
 
     def on_notify(self, peer: Contact) -> None:
-        """Hear of somebody who believes to stand right before you."""
+        """Handle a peer that may be your predecessor."""
 
     def fix_fingers(self) -> None:
         """Look one finger up again."""
 
     def on_silence(self, peer: Contact) -> None:
-        """Hear that your successor has not answered."""
+        """Handle a timeout of your successor."""
 
     # The rest is given: it calls the above.
 
@@ -115,7 +115,7 @@ class Member:
         self.ctx.after(part * self.config.fix_s, self._on_fix)
 
     def receive(self, sender: Address, message: Any) -> None:
-        """Give a message to who handles it."""
+        """Dispatch a message to its handler."""
         match message:
             case Find() if self._is_in:
                 self.on_find(message)

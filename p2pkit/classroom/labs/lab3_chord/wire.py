@@ -88,7 +88,7 @@ class Parameters(Settings, frozen=True, kw_only=True):
     bits: int
     successors: int
     nodes: int  # members of your ring
-    seed: int  # starts all chance of your own run
+    seed: int  # seeds all randomness of your own run
 
 
 def draw(rng: Rng) -> Parameters:

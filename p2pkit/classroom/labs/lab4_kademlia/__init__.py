@@ -27,7 +27,7 @@ __all__ = [
 
 LAB = Lab(
     slug="lab4_kademlia",
-    title="How do you find the closest of many, when you know a few?",
+    title="Kademlia: how does a node find the closest of millions by asking a few?",
     draw=draw,
     checks=checks_in(checks),
     experiment=checks.own_run,

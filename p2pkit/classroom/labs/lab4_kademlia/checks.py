@@ -133,7 +133,9 @@ def measures(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "2.1", "a bucket keeps who was seen longest ago, as long as it lives", points=10,
+    "2.1",
+    "a k-bucket keeps its least recently seen contact while that responds",
+    points=10,
     kind="one peer", names=TABLE,
 )  # fmt: skip
 def keeps(subject: Subject, case: Case) -> Verdict:
@@ -142,11 +144,13 @@ def keeps(subject: Subject, case: Case) -> Verdict:
     told = [one for each in first for one in stand.greet(each)]
     order = [one.id for one in first]
     findings = [
-        _order("newcomers stand at the end, silently", stand, order, told, True)
+        _order("new contacts are appended, without a message", stand, order, told, True)
     ]
     told = stand.greet(first[0])
     order = [*order[1:], order[0]]
-    findings.append(_order("who is heard again moves to the end", stand, order, told,
+    findings.append(_order(
+        "a contact that is seen again moves to the end",
+        stand, order, told,
                            True, 2.0))  # fmt: skip
     findings += _full(stand, k, order)
     other = stand.stranger(3)
@@ -168,7 +172,7 @@ def _full(stand: Stand, k: int, order: list[int]) -> list[Finding]:
     pinged = [one.to for one in said if isinstance(one.message, Ping)]
     findings = [
         ask(
-            "when it is full, who was seen longest ago is pinged, and nobody else",
+            "a full bucket pings only its least recently seen contact",
             pinged == [oldest.address] and len(said) == 1 and stand.bucket() == order,
             f"one Ping, the bucket as it was with {k} contacts",
             f"{listed(said, stand.node)}; {len(stand.bucket())} contacts",
@@ -177,7 +181,7 @@ def _full(stand: Stand, k: int, order: list[int]) -> list[Finding]:
     ]  # fmt: skip
     stand.pong(said, oldest)
     order = [*order[1:], order[0]]
-    findings.append(_order("if it answers it stays, and the newcomer is forgotten",
+    findings.append(_order("if it answers it stays, and the new node is forgotten",
                            stand, order, [], True, 2.0))  # fmt: skip
     fresh, oldest_id = stand.stranger(BUCKET), order[0]
     stand.greet(fresh)
@@ -185,7 +189,8 @@ def _full(stand: Stand, k: int, order: list[int]) -> list[Finding]:
     stand.node.wait(5.0)
     findings.append(
         ask(
-            "if it is silent the newcomer takes its place, at the end, and not before",
+            "if the ping times out, and only then, that contact is evicted and the "
+            "new one appended",
             early == order and stand.bucket() == [*order[1:], fresh.id],
             f"without {oldest_id}, and {fresh.id} at the end, once the ping has failed",
             f"{stand.bucket()}", "decide in then(alive), and not before", 2.0,
@@ -223,7 +228,9 @@ def _order(
 
 
 @check(
-    "2.2", "Table names the closest of all that it knows", points=6, kind="one peer",
+    "2.2",
+    "Table returns the closest contacts of the whole routing table",
+    points=6, kind="one peer",
     names=TABLE, needs=("2.1",),
 )  # fmt: skip
 def names_closest(subject: Subject, case: Case) -> Verdict:
@@ -234,7 +241,7 @@ def names_closest(subject: Subject, case: Case) -> Verdict:
     asked = few[0]
     said = stand.node.hear(asked.address, FindNode(5, asked, stand.id))
     sparse = ask(
-        "who knows few names all of them",
+        "a routing table with fewer than k contacts returns them all",
         _named(said) == sorted((one.id for one in few), key=lambda i: i ^ stand.id),
         "both contacts, the closer first", listed(said, stand.node),
         "fewer than k is fine: do not invent any",
@@ -247,7 +254,7 @@ def names_closest(subject: Subject, case: Case) -> Verdict:
         sparse,
         ask(
             f"the {k} closest of all buckets are named, the closest first",
-            not wrong, f"{of} questions answered by brute force",
+            not wrong, f"{of} requests answered by brute force",
             f"{len(wrong)} wrong: {wrong[0]}" if wrong else "all right",
             "sort all that you know by distance to the target: the next buckets left "
             "and right are not the closest", 3.0,
@@ -332,7 +339,8 @@ class World:
             alive = [one for one in queue if self._id(one) not in self.silent]
             if alive:
                 first = alive[0]
-                value = DATA if self._id(first) == holder else None
+                wants_value = isinstance(first.message, FindValue)
+                value = DATA if wants_value and self._id(first) == holder else None
                 queue.remove(first)
                 waiting = queue + self.answer(first, value)
             elif queue:
@@ -388,7 +396,7 @@ def walks(subject: Subject, case: Case) -> Verdict:
             f"it begins with the {world.alpha} closest that it knows",
             sorted(world.asked) == sorted(near),
             f"one FindNode to each of {near}", listed(first, node),
-            "next() returns the closest that nobody has asked, alpha at most",
+            "next() returns the closest contacts not yet queried, at most alpha",
         )
     ]  # fmt: skip
     after = world.answer(first[0]) if first else []
@@ -401,7 +409,7 @@ def walks(subject: Subject, case: Case) -> Verdict:
             and world.by_address.get(after[0].to) == best,
             f"one FindNode, to {best.id if best else 'the closest'}",
             listed(after, node),
-            "keep all contacts that you are told of, sorted by distance", 2.0,
+            "keep every contact from a reply, sorted by distance", 2.0,
         )
     )  # fmt: skip
     world.go_on([*first[1:], *after])
@@ -422,12 +430,12 @@ def _finish(world: World, case: Case) -> list[Finding]:
             "it is done when the k closest that you know have all answered", 3.0,
         ),
         ask(
-            "it asks nobody twice, and never more than alpha at a time",
+            "it queries no node twice, and at most alpha at a time",
             len(world.asked) == len(set(world.asked)) and world.most <= case["alpha"],
-            f"{case['alpha']} under way at most",
-            f"{world.most} under way; {len(world.asked)} questions to "
+            f"{case['alpha']} in flight at most",
+            f"{world.most} in flight; {len(world.asked)} requests to "
             f"{len(set(world.asked))} nodes",
-            "who has been asked is asked no more; count whom you still wait for", 2.0,
+            "skip contacts in self.asked, and count the requests in flight", 2.0,
         ),
     ]  # fmt: skip
 
@@ -443,14 +451,14 @@ def _silence(finder: type[Any], case: Case) -> list[Finding]:
     last = [list(one.closest) for one in alone.ended()]
     return [
         ask(
-            "who is silent is passed over, and is not in the result",
+            "an unresponsive peer is skipped, and is not in the result",
             found == right, f"{right}", f"{found}" if ended else "it did not end",
             "on_silence: drop the peer, and ask the next one instead", 2.0,
         ),
         ask(
-            "it ends where nobody answers", last == [[]], "one end, without contacts",
+            "it ends if no peer responds", last == [[]], "one end, without contacts",
             f"{last}" if last else "it did not end",
-            "when nobody is left to ask, nothing is left to wait for",
+            "with no contact left to query, the lookup is done",
         ),
     ]  # fmt: skip
 
@@ -491,14 +499,14 @@ def _kept(kademlia: type[Any], case: Case) -> list[Finding]:
     other = stand.node.hear(asker.address, FindValue(6, asker, key + 1))
     return [
         ask(
-            "who has the value answers with it",
+            "a node with the value returns it",
             [(one.to, one.message) for one in after]
             == [(asker.address, Value(5, stand.me, DATA))],
             "one Value", listed(after, stand.node),
             "Value(message.tag, self.me, self.values[message.key])",
         ),
         ask(
-            "who has not answers with the closest",
+            "a node without it returns its closest contacts",
             [type(one.message) for one in before + other] == [Nodes, Nodes]
             and [one.message.tag for one in before + other] == [4, 6],
             "Nodes, as for FindNode", listed(before + other, stand.node),
@@ -526,7 +534,7 @@ def _gets(kademlia: type[Any], case: Case) -> list[Finding]:
             _reported(found), "self.lookup(key, then, for_value=True)", 2.0,
         ),
         ask(
-            "where nobody has it, get reports that", nothing == [None],
+            "if no node has the value, get reports that", nothing == [None],
             "one Ended with value None", _reported(nothing),
             "`then` is called with value None: report that as well",
         ),
@@ -557,7 +565,7 @@ GAP_S = 2.5
 class Crowd:
     """Who joins, through whom, with which ids.
 
-    `case`: says how many, and their settings. `seed`: starts all chance.
+    `case`: says how many, and their settings. `seed`: seeds all randomness.
     """
 
     def __init__(self, case: Case, seed: int) -> None:
@@ -675,13 +683,14 @@ def finds_closest(subject: Subject, case: Case) -> Verdict:
             f"lookups find {RECALL:.0%} of the {case['k']} closest of all nodes",
             1.0 if rate.is_enough else ramp(mean, 0.5, RECALL) / 2,
             f"in {rate.needed} of {rate.planned} runs", f"{mean:.1%} in all; {rate}",
-            "compare one lookup with sorted(all ids): whom does it not ask, and why?",
+            "compare one lookup with the sorted list of all ids: which node does it "
+            "miss, and why?",
             3.0,
         ),
         ask(
-            "never more than alpha questions of a lookup are under way",
+            "never more than alpha requests of a lookup are in flight",
             0 < most <= case["alpha"], f"{case['alpha']}", f"{most}",
-            "count those whose answer or silence has not come yet",
+            "count the requests that have had neither a reply nor a timeout",
         ),
     )  # fmt: skip
     run = seen[-1][0]
@@ -693,7 +702,7 @@ RECALL = 0.98
 
 
 @check(
-    "3.3", "a lookup takes few questions more than k", points=20, kind="cost",
+    "3.3", "a lookup takes few requests more than k", points=20, kind="cost",
     names=FINDER, needs=("2.2", "3.1"),
 )  # fmt: skip
 def costs(subject: Subject, case: Case) -> Verdict:
@@ -710,9 +719,9 @@ def costs(subject: Subject, case: Case) -> Verdict:
         shares.append(BANDS.share(means[-1], needed(nodes, case["k"], case["alpha"])))
     law = [needed(nodes, case["k"], case["alpha"]) for nodes in sizes]
     chart = Chart(
-        "Questions of one lookup",
+        "Requests of one lookup",
         "nodes",
-        "questions (mean)",
+        "requests (mean)",
         (
             Curve("yours", tuple(zip(map(float, sizes), means, strict=True))),
             Curve("reference", tuple(zip(map(float, sizes), law, strict=True))),
@@ -720,7 +729,7 @@ def costs(subject: Subject, case: Case) -> Verdict:
     )
     right = fmean(recall) >= HONEST
     finding = Finding(
-        "a lookup takes few questions more than k",
+        "a lookup takes few requests more than k",
         fmean(shares) if right else 0.0,
         f"with {sizes[-1]} nodes {BANDS.says(law[-1], 'questions')}",
         "; ".join(f"{m:.1f} with {n}" for m, n in zip(means, sizes, strict=True))
@@ -746,7 +755,7 @@ def needed(nodes: int, k: int, alpha: int) -> float:
 
 
 @check(
-    "4.2", "values are found though packets get lost and nodes crash", points=12,
+    "4.2", "values are found despite packet loss and crashes", points=12,
     kind="lossy", names=KADEMLIA, needs=("3.1", "4.1"), runs=3, loss=0.1, dead=0.2,
     enough=0.93,
 )  # fmt: skip
@@ -763,7 +772,7 @@ def endures(subject: Subject, case: Case) -> Verdict:
         f"{case['dead']:.0%} of the nodes crashed since they were put",
         ramp(good / tried, 0.5, case["enough"]),
         f"{case['enough']:.0%} of {tried}", f"{good} of them",
-        "k copies are there: if one node is silent, is the next one asked?",
+        "there are k replicas: after a timeout, is the next node queried?",
     )  # fmt: skip
     assert last is not None  # a case has one run at least
     return Verdict((finding,), last.scenario.seed, last.last_events())
@@ -904,12 +913,12 @@ def answers(subject: Subject, case: Case) -> Verdict:
         found(subject, "answer_1", closest, 0,
                 "which id is closest to the first that was looked up"),
         found(subject, "answer_2", costs_of(run, acts), 0.02,
-                f"how many questions the {OWN_LOOKUPS} lookups took, in the mean"),
+                f"how many requests the {OWN_LOOKUPS} lookups took, on average"),
         found(subject, "answer_3", run.journal.count("sent", FindNode), 0,
-                "how many questions all nodes sent in the whole run"),
+                "how many requests all nodes sent in the whole run"),
         found(subject, "answer_4", 0.5, 0.01,
                 "which share of all ids belongs into bucket 31"),
     )  # fmt: skip
     if fmean(recalls(run, acts, case["k"])) == 0:
-        return Verdict(stopped="these questions are about lookups that find somebody")
+        return Verdict(stopped="these questions need lookups that find a node")
     return Verdict(findings, case["seed"])

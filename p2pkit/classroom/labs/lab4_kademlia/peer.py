@@ -66,9 +66,9 @@ class Node:
         self._ping(peer, then, TRIES)
 
     def lookup(self, target: int, then: OnEnd, *, for_value: bool = False) -> None:
-        """Walk to the nodes closest to `target`, and call ``then(closest, value)``.
+        """Look up the nodes closest to `target`, and call ``then(closest, value)``.
 
-        With `for_value` peers are asked for the value of a key, and the walk ends as
+        With `for_value` peers are asked for the value of a key, and the lookup ends as
         soon as one has it; else `value` is None.
         """
         walk = self.new_lookup(target)
@@ -119,7 +119,7 @@ class Node:
         self.ctx.after((1 + part) * self.config.refresh_s, self._on_refresh)
 
     def receive(self, sender: Address, message: Any) -> None:
-        """Give a message to who handles it."""
+        """Dispatch a message to its handler."""
         if message.me.id == self.me.id:
             return
         self.heard(Contact(message.me.id, sender))

@@ -104,7 +104,7 @@ class Parameters(Settings, frozen=True, kw_only=True):
     k: int
     alpha: int
     nodes: int  # nodes of your overlay
-    seed: int  # starts all chance of your own run
+    seed: int  # seeds all randomness of your own run
 
 
 def draw(rng: Rng) -> Parameters:

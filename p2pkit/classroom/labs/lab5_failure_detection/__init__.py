@@ -25,7 +25,7 @@ __all__ = [
 
 LAB = Lab(
     slug="lab5_failure_detection",
-    title="Is it dead, or is it slow?",
+    title="Failure detection: is it dead, or is it slow?",
     draw=draw,
     checks=checks_in(checks),
     experiment=checks.own_run,

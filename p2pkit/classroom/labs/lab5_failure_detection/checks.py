@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.classroom.labs.check import Case, check, found
+from p2pkit.classroom.labs.check import Case, check, essential, found
 from p2pkit.classroom.labs.lab5_failure_detection.wire import (
     SPEC,
     Ack,
@@ -73,7 +73,12 @@ class Stand:
     @property
     def down(self) -> list[Address]:
         """Whom the member has declared dead, in that order."""
-        return [one.about for one in self.node.ctx.events if isinstance(one, Down)]
+        down: list[Any] = [x.about for x in self.node.ctx.events if isinstance(x, Down)]
+        for one in down:
+            if not isinstance(one, tuple):
+                reason = f"declare() takes the address of a member, not {one!r}"
+                raise LabError(reason)
+        return down
 
     def probe(self) -> Said | None:
         """Wait for the next ping; the news along with it are left out."""
@@ -99,7 +104,9 @@ def bare(said: list[Said]) -> list[Said]:
 
 
 @check(
-    "1.1", "Heartbeat beats to all, and declares who is silent for too long", points=5,
+    "1.1",
+    "Heartbeat sends to all members, and declares a member dead after a timeout",
+    points=5,
     kind="one peer", names=("Heartbeat",),
 )  # fmt: skip
 def beats(subject: Subject, case: Case) -> Verdict:
@@ -122,21 +129,21 @@ def beats(subject: Subject, case: Case) -> Verdict:
     late = times[-1][1]
     findings = (
         ask(
-            "it beats once a period, to everybody",
+            "it sends one heartbeat per period to every member",
             bool(said) and all(one.message == Beat() for one in said)
             and set(to.values()) == {3}, "three beats to each in three periods",
             f"{sorted(to.values())}", "self.ctx.send(peer, Beat()) for all others",
         ),
         ask(
-            "who is heard is alive, and so is who has not been silent for so long",
+            "no member is declared dead before the timeout",
             bool(said) and not early and not first,
-            f"nobody is down before {config.silence_s} s of silence",
+            f"no node is down before {config.silence_s} s of no message",
             f"{len(early[0]) if early else len(first)} are down",
-            "compare self.ctx.now() with the moment of the last beat; who has never "
-            "been heard was heard at the beginning, at 0",
+            "compare self.ctx.now() with the time of the last heartbeat, which is 0 "
+            "if none has arrived",
         ),
         ask(
-            "who is silent for longer is declared dead, once, and nobody else",
+            "only the member that times out is declared dead, once",
             late == [silent], f"Down({silent[0]})", f"{[one[0] for one in late]}",
             "self.declare(peer)", 2.0,
         ),
@@ -145,7 +152,9 @@ def beats(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "2.1", "Prober asks, then asks helpers, and decides at the end", points=10,
+    "2.1",
+    "Prober pings, then probes indirectly, and decides at the end of the period",
+    points=10,
     kind="one peer", names=PROBER,
 )  # fmt: skip
 def probes(subject: Subject, case: Case) -> Verdict:
@@ -160,7 +169,7 @@ def probes(subject: Subject, case: Case) -> Verdict:
         )  # fmt: skip
         return Verdict((nothing,), case.seed, node.last_events())
     findings = [*_in_vain(stand, ping), *_answered(prober, case)]
-    return Verdict(tuple(findings), case.seed, node.last_events())
+    return Verdict(essential(findings, 1), case.seed, node.last_events())
 
 
 def _in_vain(stand: Stand, ping: Said) -> list[Finding]:
@@ -170,32 +179,36 @@ def _in_vain(stand: Stand, ping: Said) -> list[Finding]:
     asked = bare(node.wait(3 * STEP_S))
     helpers = {one.to for one in asked}
     wanted = min(config.helpers, OTHERS - 1)
+    request = PingReq(ping.message.tag, ping.to)
+    is_indirect = any("PingReq(" in line for line in node.story)  # however early
+    is_exact = len(asked) == len(helpers - {ping.to}) == wanted and all(
+        one.message == request for one in asked
+    )
     none_yet = list(stand.down)
     rest = bare(node.wait(config.period_s - config.ack_s - 6 * STEP_S))
     still_none = list(stand.down)
     node.wait(8 * STEP_S)
     return [
         ask(
-            "nothing happens until ack_s has passed", not before, "silence",
+            "nothing happens until ack_s has passed", not before, "no message",
             listed(before, node), "self.ctx.after(self.config.ack_s, ...)",
         ),
-        ask(
+        Finding(
             f"then {wanted} helpers are asked, different ones, and not the target",
-            len(asked) == len(helpers) == wanted and ping.to not in helpers
-            and all(one.message == PingReq(ping.message.tag, ping.to) for one in asked),
+            (is_indirect + is_exact) / 2,
             f"PingReq(tag, target) to {wanted}", listed(asked, node),
             "self.pick(self.config.helpers, but=target)", 2.0,
         ),
         ask(
-            "nobody is declared dead before the helpers had their time",
+            "no node is declared dead before the helpers had their time",
             bool(asked) and not none_yet and not still_none and not rest,
-            "nobody until the period is over", f"{len(still_none)} declared",
+            "no node until the period is over", f"{len(still_none)} declared",
             "decide at the end of the period, not when ack_s has passed", 2.0,
         ),
         ask(
             "at the end of the period the target is declared dead",
             stand.down == [ping.to], node.name_of(ping.to),
-            ", ".join(map(node.name_of, stand.down)) or "nobody",
+            ", ".join(map(node.name_of, stand.down)) or "no node",
             "self.ctx.after(self.config.period_s, ...), then self.failed(peer)", 2.0,
         ),
     ]  # fmt: skip
@@ -226,18 +239,18 @@ def _answered(prober: type[Any], case: Case) -> list[Finding]:
         crowd.ack(one)
     return [
         ask(
-            "who answers in time is not asked about, and not declared dead",
-            ping is not None and not said and not direct.down, "silence",
+            "a timely ack causes no indirect probe and no failure",
+            ping is not None and not said and not direct.down, "no message",
             listed(said, direct.node), "forget the tag when its Ack comes",
         ),
         ask(
             "an answer through a helper counts as well",
-            asked is not None and not relayed.down, "nobody is declared dead",
-            ", ".join(map(relayed.node.name_of, relayed.down)) or "nobody",
+            asked is not None and not relayed.down, "no node is declared dead",
+            ", ".join(map(relayed.node.name_of, relayed.down)) or "no node",
             "the Ack carries the tag of your PingReq, from whomever it comes",
         ),
         ask(
-            "everybody has a turn, at random", len(targets) == OTHERS,
+            "every member is probed, at random", len(targets) == OTHERS,
             f"{OTHERS} members pinged at one time or another, of 60", f"{len(targets)}",
             "self.pick(1)",
         ),
@@ -276,14 +289,15 @@ def helps(subject: Subject, case: Case) -> Verdict:
             "the askers' tags may be the same: self.new_tag() for your own ping",
         ),
         ask(
-            "its answer is passed on to who asked, with the tag of the asker",
+            "the ack is relayed to the requester, with the requester's tag",
             [[(one.to, one.message) for one in each] for each in replies]
             == [[(asker, Ack(7))], [(other, Ack(7))]],
             "Ack(7) to each asker", "; ".join(listed(one, node) for one in replies),
-            "remember, by the tag of your ping, who asked and with which tag", 2.0,
+            "store the requester and its tag under the tag of your ping", 2.0,
         ),
         ask(
-            "an answer is passed on once", bool(replies) and not any(again), "silence",
+            "an answer is passed on once", bool(replies) and not any(again),
+            "no message",
             "; ".join(listed(one, node) for one in again), "forget it when it has come",
         ),
     )  # fmt: skip
@@ -291,7 +305,7 @@ def helps(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "3.1", "overrides tells which of two pieces of news wins", points=4,
+    "3.1", "overrides decides which of two membership updates wins", points=4,
     kind="one peer", names=("overrides",),
 )  # fmt: skip
 def overrides(subject: Subject, case: Case) -> Verdict:
@@ -311,7 +325,7 @@ def overrides(subject: Subject, case: Case) -> Verdict:
     }
     findings = tuple(
         ask(
-            f"news of `{state}` wins where it should", not wrong[state],
+            f"an update `{state}` wins where it should", not wrong[state],
             "48 pairs right", wrong[state][0] if wrong[state] else "all right",
             hints[state],
         )
@@ -335,7 +349,7 @@ def _wins(new: News, old: News) -> bool:
 
 
 @check(
-    "3.2", "Swim suspects, gives time to object, and objects", points=7,
+    "3.2", "Swim suspects first, waits for a refutation, and refutes", points=7,
     kind="one peer", names=SWIM, needs=("2.1",),
 )  # fmt: skip
 def suspects(subject: Subject, case: Case) -> Verdict:
@@ -350,11 +364,13 @@ def suspects(subject: Subject, case: Case) -> Verdict:
     suspicion = News(ping.to, "suspect", 0) if ping else None
     early = list(stand.down)
     node.wait(config.suspicion_s)
+    is_delayed = not early and bool(stand.down)
     findings = [
-        ask(
-            "who does not answer is suspected first, and others are told",
-            suspicion in told and not early, "News(about, 'suspect', 0), no Down yet",
-            f"{len(told)} news, {len(early)} declared dead",
+        Finding(
+            "an unresponsive member is suspected first, and the suspicion is spread",
+            1.0 if suspicion in told and not early else is_delayed / 2,
+            "News(about, 'suspect', 0), no Down yet",
+            f"{len(told)} updates, {len(early)} declared dead",
             "in `failed`: on_news of a suspicion, with the incarnation that you know",
             2.0,
         ),
@@ -367,7 +383,7 @@ def suspects(subject: Subject, case: Case) -> Verdict:
         *_objects(swim, case),
         *_believes(swim, case),
     ]  # fmt: skip
-    return Verdict(tuple(findings), case.seed, node.last_events())
+    return Verdict(essential(findings, 0), case.seed, node.last_events())
 
 
 def _objects(swim: type[Any], case: Case) -> list[Finding]:
@@ -383,19 +399,20 @@ def _objects(swim: type[Any], case: Case) -> list[Finding]:
     first = said_of_me(News(stand.me, "suspect", 0))
     high = said_of_me(News(stand.me, "suspect", 4))
     old = said_of_me(News(stand.me, "suspect", 2))
+    old += said_of_me(News(stand.me, "alive", 5))
     return [
         ask(
-            "who is suspected objects, with an incarnation one higher",
+            "a suspected member refutes with a higher incarnation number",
             first == [News(stand.me, "alive", 1)] and high[:1] ==
             [News(stand.me, "alive", 5)], "alive 1, and alive 5 for suspect 4",
             f"{[one.incarnation for one in first + high]}",
             "self.incarnation = news.incarnation + 1, then self.spread(...)", 2.0,
         ),
         ask(
-            "an old suspicion is answered already",
+            "an old suspicion, or its own refutation, leaves the incarnation as it is",
             bool(old) and {one.incarnation for one in old} == {5},
             "incarnation 5 stays", f"{[one.incarnation for one in old]}",
-            "object only if the suspicion is not older than your incarnation",
+            "refute only a suspicion or death that is not older than your incarnation",
         ),
     ]  # fmt: skip
 
@@ -419,14 +436,14 @@ def _believes(swim: type[Any], case: Case) -> list[Finding]:
         ask(
             "a higher incarnation ends a suspicion, the same one does not",
             lost in stand.down and saved not in stand.down,
-            "one of two suspects is declared dead: who did not object",
+            "only the suspect without a refutation is declared dead",
             f"{[node.name_of(one) for one in stand.down]}",
             "when the time is over, look whether the belief is still the same", 2.0,
         ),
         ask(
-            "who is told that somebody is dead declares it as well",
+            "an update `dead` is declared here too",
             hearsay in stand.down, "Down", f"{len(stand.down)} declared dead",
-            "on_news: if it overrides what you believe, keep it and act on it",
+            "on_news: if the update overrides your belief, store it and act on it",
         ),
     ]  # fmt: skip
 
@@ -484,14 +501,14 @@ def notices(subject: Subject, case: Case) -> Verdict:
     law, room = first_detection(case["nodes"] - CRASHES / 2), SLACK + half
     findings = (
         ask(
-            "a crash is noticed in as many periods as probability foretells",
+            "the detection time matches the theory",
             bool(waits) and abs(mean - law) <= room,
-            f"{law:.2f} periods, give or take {room:.2f}",
+            f"{law:.2f} periods, plus or minus {room:.2f}",
             f"{mean:.2f} periods in {len(waits)} crashes",
             "each pings one of all others in each period, at random", 2.0,
         ),
         ask(
-            "whoever pings in vain declares it dead at the end of that period",
+            "a failed probe is declared at the end of its period",
             bool(waits)
             and unseen <= len(waits) // UNSEEN and slow <= len(waits) // SLOW,
             "one period after the ping",
@@ -526,7 +543,7 @@ PERIODS = 25
 
 
 @check(
-    "2.4", "as many false alarms as the law says, when packets get lost", points=7,
+    "2.4", "the false positive rate under packet loss matches the theory", points=7,
     kind="simulated", names=PROBER, needs=("2.1", "2.2"), runs=3, nodes=24,
 )  # fmt: skip
 def alarms(subject: Subject, case: Case) -> Verdict:
@@ -539,18 +556,18 @@ def alarms(subject: Subject, case: Case) -> Verdict:
         made += case["nodes"] * PERIODS
     rate, law = false / made, false_alarm(loss, helpers)
     finding = ask(
-        f"with {loss:.0%} of the packets lost, as many probes fail as the law says",
+        f"with {loss:.0%} packet loss, as many probes fail as theory predicts",
         abs(rate / law - 1) <= ROOM,
         f"(1 - q^2)(1 - q^4)^{helpers} with q = {1 - loss:.2f}: {law:.2%} of all "
-        f"probes, give or take {ROOM:.0%} of that",
+        f"probes, plus or minus {ROOM:.0%} of that",
         f"{rate:.2%}: {false} of {made:,} probes",
         "too many: do the helpers help? Too few: is a probe over after one period, "
         "and are as many helpers asked as there should be?",
     )  # fmt: skip
     ladder = [(float(k), false_alarm(loss, k)) for k in range(5)]
     chart = Chart(
-        "Probes that fail although the target lives", "helpers", "share of probes",
-        (Curve("law", tuple(ladder)), Curve("yours", ((float(helpers), rate),))),
+        "False positives: failed probes of a live member", "helpers", "share of probes",
+        (Curve("theory", tuple(ladder)), Curve("yours", ((float(helpers), rate),))),
     )  # fmt: skip
     events = last.last_events() if last is not None else ()
     return Verdict((finding,), case.seed, events, (chart,))
@@ -623,7 +640,7 @@ all at the end, and nobody who lived was declared dead."""
 
 
 @check(
-    "4.1", "a slow member objects in time, and a death is known to all", points=12,
+    "4.1", "a slow member refutes in time, and all members learn of a crash", points=12,
     kind="lossy", names=SWIM, needs=("2.1", "3.2"), runs=8, most=0,
 )  # fmt: skip
 def refutes(subject: Subject, case: Case) -> Verdict:
@@ -638,15 +655,18 @@ def refutes(subject: Subject, case: Case) -> Verdict:
         of += case["nodes"] - 1
     findings = (
         Finding(
-            f"who is dead is known to all, {END_S - KILL_S:g} periods later",
+            f"all members know of the crash {END_S - KILL_S:g} periods later",
             ramp(known / of, 0.5, 0.99), f"99 % of {of} members", f"{known} of them",
-            "a death is news as well: spread it",
+            "spread the update `dead` too",
         ),
         ask(
-            "nobody who lives is declared dead, though one did not answer for "
-            f"{RESUME_S - PAUSE_S:g} periods", bool(known) and buried <= case["most"],
+            "no live member is declared dead, although one paused for "
+            f"{RESUME_S - PAUSE_S:g} periods",
+            bool(known) and buried <= case["most"],
             f"{case['most']} at most", f"{buried} times",
-            "who hears that it is suspected objects, and everybody believes it", 2.0,
+            "a suspected member must refute, and the others must accept the "
+            "refutation",
+            2.0,
         ),
     )  # fmt: skip
     events = last.last_events() if last is not None else ()
@@ -702,7 +722,7 @@ def meets_sockets(subject: Subject, case: Case) -> Verdict:
     require_whole(run)
     right, all_told = known(run)
     finding = ask(
-        "a crash is known to all, and nobody else is declared dead",
+        "all members learn of the crash, with no false positive",
         right == nodes - 1 == all_told, f"{nodes - 1} members declare it, once each",
         f"{right} do, of {all_told} declarations", "as in virtual time",
     )  # fmt: skip
@@ -761,11 +781,11 @@ def answers(subject: Subject, case: Case) -> Verdict:
     place = run.scenario.address(run.scenario.fates[0].node)
     times = [at_s for at_s, _, one in run.events(Down) if one.about == place]
     if not times:
-        reason = "these questions are about a run in which a death is noticed: mend it"
+        reason = "these questions are about a run in which a death is noticed: fix it"
         raise LabError(reason)
     findings = (
         found(subject, "answer_1", min(times) - KILL_S, 0.01,
-                "seconds from the crash until somebody declared it"),
+                "seconds from the crash until the first member declared it"),
         found(subject, "answer_2", max(times) - min(times), 0.01,
                 "seconds from the first declaration to the last"),
         found(subject, "answer_3", run.journal.count("sent", PingReq), 0,

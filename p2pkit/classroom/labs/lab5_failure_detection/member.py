@@ -110,7 +110,7 @@ class Member:
         self.ctx.after(self.ctx.rng.random() * self.config.period_s, self._on_period)
 
     def receive(self, sender: Address, message: Any) -> None:
-        """Give a message to who handles it, after the news that came with it."""
+        """Dispatch a message to its handler, after the news that came with it."""
         for one in getattr(message, "news", ()):
             self.on_news(one)
         match message:

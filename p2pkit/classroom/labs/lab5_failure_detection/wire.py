@@ -85,7 +85,7 @@ class Parameters(Settings, frozen=True, kw_only=True):
     nodes: int  # members of your group
     # Share of the packets that get lost where your false alarms are counted
     loss: float
-    seed: int  # starts all chance of your own run
+    seed: int  # seeds all randomness of your own run
 
 
 def draw(rng: Rng) -> Parameters:

@@ -28,7 +28,7 @@ __all__ = [
 
 LAB = Lab(
     slug="lab6_bandwidth",
-    title="Where do all the bytes go?",
+    title="Protocol overhead: where do all the bytes go?",
     draw=draw,
     checks=checks_in(checks),
     experiment=checks.own_run,

@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from math import ceil
 from typing import Any
 
 import msgspec
 
-from p2pkit.classroom.labs.check import Case, check
+from p2pkit.classroom.labs.check import Case, check, essential
 from p2pkit.classroom.labs.lab6_bandwidth.frames import (
+    Built,
     capture,
     dht_frames,
     framed,
-    own_capture,
     padded,
     stream_messages,
     with_options,
+    with_tcp_options,
 )
 from p2pkit.classroom.labs.lab6_bandwidth.wire import (
     HEADER_BYTES,
@@ -26,7 +26,7 @@ from p2pkit.classroom.labs.lab6_bandwidth.wire import (
     Readings,
     wire_bytes,
 )
-from p2pkit.core import LabError, RemoteProtocolError, Rng, topologies
+from p2pkit.core import LabError, Rng, topologies
 from p2pkit.core.driver import seeded
 from p2pkit.core.libraries import bdecode, bencode
 from p2pkit.faults import Constant, Link
@@ -55,8 +55,6 @@ from p2pkit.harness import (
 
 ETHERNET = 14
 
-WORDS = {6: "tcp", 17: "udp"}
-
 SHOWN = 3
 """Frames that a verdict tells of, of those that were read wrongly."""
 
@@ -70,35 +68,14 @@ TCP_BYTES = 32
 """A TCP header with its timestamps, which nearly every segment has."""
 
 
-def read(frame: bytes) -> dict[str, Any] | None:
-    """Return what a frame holds, as `read_headers` of the lab should."""
-    total = int.from_bytes(frame[16:18], "big")
-    packet = frame[ETHERNET : ETHERNET + total]
-    word = WORDS.get(packet[9]) if len(packet) > 20 else None
-    if frame[12:14] != b"\x08\x00" or len(packet) < total or word is None:
-        return None
-    ip = (packet[0] & 15) * 4
-    inside = packet[ip:]
-    transport = 8 if word == "udp" else (inside[12] >> 4) * 4
-    ends = [
-        f"{'.'.join(map(str, host))}:{int.from_bytes(port, 'big')}"
-        for host, port in ((packet[12:16], inside[:2]), (packet[16:20], inside[2:4]))
-    ]
-    return {
-        "protocol": word, "source": ends[0], "destination": ends[1],
-        "ethernet": len(frame) - total, "ip": ip, "transport": transport,
-        "data": inside[transport:],
-    }  # fmt: skip
-
-
 @check(
     "1.1", "`read_headers` reads every frame of a capture", points=8, kind="one peer",
     names=("read_headers",),
 )  # fmt: skip
 def reads_frames(subject: Subject, case: Case) -> Verdict:
-    frames = capture(case["dht_nodes"], case.seed)
+    built = capture(case["dht_nodes"], case.seed)
+    frames, truth = [one.frame for one in built], [one.parts for one in built]
     found = [subject.call("read_headers", frame) for frame in frames]
-    truth = [read(frame) for frame in frames]
     fields = ("protocol", "source", "destination", "ip", "transport", "data")
     findings = tuple(
         _field_finding(name, found, truth) for name in (*fields, "ethernet")
@@ -114,23 +91,29 @@ def reads_odd_frames(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "odd")
     plain = capture(case["dht_nodes"], case.seed)
     some = rng.sample(plain, 12)
-    arp = some[0][:12] + b"\x08\x06" + some[0][14:]
-    icmp = some[1][:23] + b"\x01" + some[1][24:]
+    first, second = some[0].frame, some[1].frame
+    arp = first[:12] + b"\x08\x06" + first[14:]
+    icmp = second[:23] + b"\x01" + second[24:]
+    short = [frame[: rng.randint(0, len(frame) - 1)] for frame, _ in some]
     kinds = {
         "IP headers with options are as long as they say": (
             [with_options(one, rng) for one in some],
             "the low four bits of the first byte count words of four bytes",
         ),
-        "what fills a short frame up belongs to the Ethernet, not to the message": (
+        "TCP headers with options are as long as they say": (
+            [with_tcp_options(x, rng) for x in plain if x.parts["protocol"] == "tcp"],
+            "the high four bits of byte 12 count words of four bytes",
+        ),
+        "padding belongs to Ethernet, not to the payload": (
             [padded(one, rng) for one in some],
             "bytes 2 and 3 of the IP header say where its packet ends",
         ),
         "what carries no UDP or TCP in IPv4 gives None": (
-            [arp, icmp, arp[:20]],
+            [Built(one, {}) for one in (arp, icmp, arp[:20])],
             "look at bytes 12 and 13 of the frame, and byte 9 of the IP header",
         ),
-        "a frame that is cut short gives None": (
-            [one[: rng.randint(0, len(one) - 1)] for one in some],
+        "a truncated frame gives None": (
+            [Built(one, {}) for one in (*short, first[:20], first[:-1])],
             "compare the length that IP names with the bytes that are there",
         ),
     }
@@ -139,28 +122,29 @@ def reads_odd_frames(subject: Subject, case: Case) -> Verdict:
         for claim, (few, hint) in kinds.items()
     )
     # Whoever always says None has read nothing.
-    if not isinstance(subject.call("read_headers", some[0]), dict):
+    if not isinstance(subject.call("read_headers", first), dict):
         findings = tuple(_nothing(one) for one in findings)
-    return Verdict(findings, case.seed)
+    return Verdict(essential(findings, 0), case.seed)
 
 
 @check(
     "4.1", "The `ledger` of a capture adds up to its last byte", points=10,
-    kind="one peer", names=("ledger", "read_headers"), needs=("1.1",),
+    kind="one peer", names=("ledger", "read_headers"), needs=("1.2",),
 )  # fmt: skip
 def adds_up(subject: Subject, case: Case) -> Verdict:
-    frames = capture(case["dht_nodes"], case.seed)
+    built = capture(case["dht_nodes"], case.seed)
+    frames = [one.frame for one in built]
     books = subject.call("ledger", frames)
     if not isinstance(books, dict):
         reason = f"ledger(frames) returned {type(books).__name__}, not a dict"
         raise LabError(reason)
-    truth = ledger(frames)
+    truth = _totals(built)
     total = sum(map(len, frames))
     lines = tuple(
         ask(
             f"the line {name!r} is right", books.get(name) == truth[name],
             f"{truth[name]:,} bytes", books.get(name, "no such line"),
-            "add up what read_headers tells of each frame",
+            "add up the results of read_headers",
         )
         for name in LEDGER
     )  # fmt: skip
@@ -170,57 +154,50 @@ def adds_up(subject: Subject, case: Case) -> Verdict:
         sum(numbers) == total and len(numbers) == len(books) >= len(LEDGER)
         and sum(one.holds for one in lines) >= LEAST_RIGHT,
         f"{total:,} bytes", f"{sum(numbers):,} bytes",
-        "each byte stands in one line: is padding, or an empty segment, left out?", 3.0,
+        "each byte belongs to one line: is padding, or an empty segment, left out?",
+        3.0,
     )  # fmt: skip
     return Verdict((*lines, closes), case.seed)
 
 
-def ledger(frames: Iterable[bytes]) -> dict[str, int]:
-    """Return the bytes of frames by what they are for, as the lab's should."""
-    books = dict.fromkeys(LEDGER, 0)
-    for one in filter(None, map(read, frames)):
-        books["payload"] += len(one["data"])
-        books[one["protocol"]] += one["transport"]
-        books["ip"] += one["ip"]
-        books["ethernet"] += one["ethernet"]
-    return books
-
-
-def on_the_wire(size: int, mtu: int) -> int:
-    """Return the bytes on the wire of `size` bytes written to a TCP stream at once.
-
-    Examples
-    --------
-    >>> on_the_wire(1448, 1500), on_the_wire(1449, 1500), on_the_wire(0, 1500)
-    (1514, 1581, 0)
-    """
-    segments = ceil(size / (mtu - 20 - TCP_BYTES))
-    return size + segments * (ETHERNET + 20 + TCP_BYTES)
+def _totals(built: Iterable[Built]) -> Counter[str]:
+    """Return the bytes that went into each layer when the frames were built."""
+    return sum((
+        Counter({
+            "payload": len(x["data"]), x["protocol"]: x["transport"], "ip": x["ip"],
+            "ethernet": x["ethernet"],
+        })
+        for _, x in built
+    ), Counter())  # fmt: skip
 
 
 @check(
-    "4.2", "`on_the_wire` foretells what a message costs on a stream", points=6,
+    "4.2", "`on_the_wire` predicts the bytes of a message on a TCP stream", points=6,
     kind="cost", names=("on_the_wire",), runs=20,
 )  # fmt: skip
 def foretells(subject: Subject, case: Case) -> Verdict:
     mtu, rng = case["mtu"], seeded(case.seed, "sizes")
     room = mtu - 20 - TCP_BYTES
-    many = [rng.randint(room + 2, 40 * room) for _ in range(case["runs"])]
+    many = [(rng.randint(1, 40), rng.randint(1, room)) for _ in range(case["runs"])]
+    # Each message is built of so many full segments, and so many bytes in one more.
     rows = {
-        "what fits one segment": [1, 17, room - 1, room],
-        "one byte more takes a segment more": [room + 1, 2 * room, 2 * room + 1],
-        "long messages, of any length": many,
-        "nothing costs nothing": [0],
+        "a message that fits one segment": [(0, 1), (0, 17), (0, room - 1), (1, 0)],
+        "one byte more takes another segment": [(1, 1), (2, 0), (2, 1)],
+        "long messages of any length": many,
+        "an empty message costs nothing": [(0, 0)],
     }
     findings = tuple(_foretold(subject, claim, few, mtu) for claim, few in rows.items())
-    if not findings[0].holds:  # 0 for everything is no foresight
-        findings = (*findings[:-1], _nothing(findings[-1]))
-    return Verdict(findings, case.seed)
+    return Verdict(essential(findings, 0, 1), case.seed)
 
 
-def _foretold(subject: Subject, claim: str, few: list[int], mtu: int) -> Finding:
+def _foretold(
+    subject: Subject, claim: str, shapes: list[tuple[int, int]], mtu: int
+) -> Finding:
+    headers = 20 + TCP_BYTES
+    packets = [[mtu] * full + [headers + rest] * bool(rest) for full, rest in shapes]
+    few = [sum(one) - headers * len(one) for one in packets]
     found = [subject.call("on_the_wire", size, mtu) for size in few]
-    truth = [on_the_wire(size, mtu) for size in few]
+    truth = [sum(one) + ETHERNET * len(one) for one in packets]
     right = [
         not isinstance(a, bool) and a == b for a, b in zip(found, truth, strict=True)
     ]
@@ -234,13 +211,10 @@ def _foretold(subject: Subject, claim: str, few: list[int], mtu: int) -> Finding
     )
 
 
-def _field_finding(
-    name: str, found: list[Any], truth: list[dict[str, Any] | None]
-) -> Finding:
+def _field_finding(name: str, found: list[Any], truth: list[dict[str, Any]]) -> Finding:
     right = [
         isinstance(one, dict) and one.get(name) == real[name]
         for one, real in zip(found, truth, strict=True)
-        if real is not None
     ]
     share = share_of(right)
     return Finding(
@@ -251,11 +225,11 @@ def _field_finding(
     )  # fmt: skip
 
 
-def _all_read(subject: Subject, claim: str, frames: list[bytes], hint: str) -> Finding:
+def _all_read(subject: Subject, claim: str, frames: list[Built], hint: str) -> Finding:
     right, wrong = 0, "all of them"
-    for frame in frames:
-        found, truth = subject.call("read_headers", frame), read(frame)
-        if found == truth or (truth and _same_lengths(found, truth)):
+    for frame, truth in frames:
+        found = subject.call("read_headers", frame)
+        if _same_lengths(found, truth) if truth else found is None:
             right += 1
         else:
             wrong = f"{right} of {len(frames)}; for {frame[:40].hex()}...: {found}"
@@ -325,7 +299,7 @@ def decodes(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def names(subject: Subject, case: Case) -> Verdict:
     payloads = dht_payloads(case["dht_nodes"], case.seed)
-    truth = [kind(one) for one in payloads]
+    truth = [_name(one) for one in payloads]
     found = [subject.call("kind", one) for one in payloads]
     wanted = Counter(truth)
     findings = [
@@ -336,7 +310,7 @@ def names(subject: Subject, case: Case) -> Verdict:
         for name in sorted(one for one in wanted if one)
     ]  # fmt: skip
     findings.append(apart("contents do not deceive it", lambda: _traps(subject)))
-    return Verdict(tuple(findings), case.seed)
+    return Verdict(essential(findings, -1), case.seed)
 
 
 @check(
@@ -349,8 +323,9 @@ def refuses(subject: Subject, case: Case) -> Verdict:
     cut = [one[: rng.randint(0, len(one) - 1)] for one in payloads]
     longer = [one + rng.choice((b"e", b"0:", b"x")) for one in payloads]
     strange = [b"x", b"i12", b"iee", b"i1x2e", b"5:abc", b"-1:a", b"l", b"d1:a"]
+    strange += [b"d1:ae", b"+1:a"]
     rows = {
-        "a value that is cut short": cut,
+        "a truncated value": cut,
         "a value with something behind it": longer,
         "what is no value at all": strange,
     }
@@ -371,31 +346,18 @@ def refuses(subject: Subject, case: Case) -> Verdict:
         "None", "something else, or an error",
         "catch the ValueError of bdecode in kind, and return None",
     )  # fmt: skip
-    return Verdict((*findings, good, none), case.seed)
+    return Verdict(essential((*findings, good, none), 0, 1), case.seed)
 
 
 def dht_payloads(nodes: int, seed: int) -> list[bytes]:
     """Return the datagrams of a DHT, without what is around them."""
-    found = [read(frame) for frame in dht_frames(nodes, seed)]
-    return [one["data"] for one in found if one is not None]
+    return [one.parts["data"] for one in dht_frames(nodes, seed)]
 
 
-def kind(data: bytes) -> str | None:
-    """Return what a datagram is, as `kind` of the lab should."""
-    try:
-        message = bdecode(data)
-    except RemoteProtocolError:
-        return None
-    if not isinstance(message, dict):
-        return None
-    match message.get(b"y"):
-        case b"q" if isinstance(message.get(b"q"), bytes):
-            return str(message[b"q"].decode("ascii", "replace"))
-        case b"r":
-            return "reply"
-        case b"e":
-            return "error"
-    return None
+def _name(payload: bytes) -> str:
+    """Return the name of a datagram of the capture, which is a valid query or reply."""
+    message: Any = bdecode(payload)
+    return str(message.get(b"q", b"reply").decode())
 
 
 def _value(rng: Rng, depth: int) -> Any:
@@ -441,10 +403,14 @@ def _traps(subject: Subject) -> Finding:
     reply = bencode({b"r": {b"id": TRAP}, b"t": b"aa", b"y": b"r"})
     query = bencode({b"a": {b"v": b"1:y1:re"}, b"q": b"put", b"t": b"y", b"y": b"q"})
     other = bencode({b"hello": b"world"})
-    found = [subject.call("kind", one) for one in (reply, query, other, b"le")]
+    error, nameless = bencode({b"e": [201, TRAP], b"y": b"e"}), bencode({b"y": b"q"})
+    tried = reply, query, error, other, b"le", nameless
+    found = [subject.call("kind", one) for one in tried]
     return ask(
         "contents do not deceive it",
-        found == ["reply", "put", None, None], "reply, put, None, None", found,
+        found == ["reply", "put", "error", None, None, None],
+        "reply, put, error, then None for two other values and a query without a name",
+        found,
         "bytes inside a value may look like a key: decode first",
     )  # fmt: skip
 
@@ -503,7 +469,7 @@ def splits(subject: Subject, case: Case) -> Verdict:
         apart(claim, lambda c=claim, r=row: _split(subject, c, *r))  # type: ignore[misc]
         for claim, row in rows.items()
     ]
-    return Verdict(_only_with_first(findings), case.seed)
+    return Verdict(essential(findings, 0), case.seed)
 
 
 @check(
@@ -536,16 +502,7 @@ def puts_in_order(subject: Subject, case: Case) -> Verdict:
         apart(claim, lambda c=claim, r=row: _ordered(subject, c, *r))  # type: ignore[misc]
         for claim, row in rows.items()
     ]
-    return Verdict(_only_with_first(findings), case.seed)
-
-
-def _only_with_first(findings: list[Finding]) -> tuple[Finding, ...]:
-    """Return the findings; without the plain case, the rare ones earn nothing."""
-    if findings[0].holds:
-        return tuple(findings)
-    return tuple(
-        Finding(one.claim, 0.0, one.expected, one.measured) for one in findings
-    )
+    return Verdict(essential(findings, 0, 1), case.seed)
 
 
 def _split(
@@ -643,13 +600,13 @@ def delivers(subject: Subject, case: Case) -> Verdict:
         Finding(
             "every value reaches every station", 1.0 if all_there else 0.0,
             f"{len(arrived):,} arrivals in {len(runs)} runs",
-            f"{sum(arrived):,}", "whom do you tell what changed?", 2.0,
+            f"{sum(arrived):,}", "to which peers do you send an update?", 2.0,
         ),
         Finding(
             f"and within {SOON_S:g} s, where nothing is lost",
             1.0 if all_there and not any(late) else 0.0,
             "all of them", f"{late.count(False):,} of {len(late):,}",
-            "tell what is new at once, to all but the one that told you",
+            "forward an update at once to all neighbors except the sender",
         ),
         ask(
             "holds(station) is the newest value at every station",
@@ -702,8 +659,8 @@ def law(case: Case) -> float:
 
 
 @check(
-    "5.3", "Thrifty brings everything although datagrams get lost", points=4,
-    kind="lossy", names=("Thrifty",), needs=("5.1",), runs=6, loss=0.2,
+    "5.3", "Thrifty converges despite packet loss", points=4,
+    kind="lossy", names=("Thrifty",), needs=("5.2",), runs=6, loss=0.2,
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     thrifty = subject.protocol("Thrifty", SPEC)
@@ -718,16 +675,16 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     rate = try_often(all_arrive, seeds_of(case.seed, case["runs"]), ODDS)
     last = runs[-1]
     finding = ask(
-        f"with {case['loss']:.0%} of all datagrams lost everybody has every last value",
+        f"with {case['loss']:.0%} packet loss every station gets every latest value",
         rate.is_enough, f"{rate.needed} of {rate.planned} runs", rate,
-        "who compares now and then makes good what got lost: Digest, then Versions",
+        "anti-entropy repairs a loss: Digest, then Versions",
     )  # fmt: skip
     return Verdict((finding,), last.scenario.seed, last.last_events())
 
 
 @check(
     "5.4", "Thrifty works on real sockets", points=2, kind="sockets",
-    names=("Thrifty",), needs=("5.1",),
+    names=("Thrifty",), needs=("5.2",),
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     thrifty = subject.protocol("Thrifty", SPEC)
@@ -741,10 +698,11 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     require_whole(run)
     arrived = [delay is not None for delay in delays(run)]
     finding = ask(
-        "three values reach everybody over UDP, with a tenth of all datagrams lost",
+        "three values reach every node over UDP, with 10% packet loss",
         bool(arrived) and all(arrived),
         f"{len(arrived)} arrivals within {SOCKETS_S:g} s", sum(arrived),
-        "it works in virtual time: does it ask the context alone for time and chance?",
+        "it works in virtual time: does it use only the context for time and "
+        "randomness?",
     )  # fmt: skip
     return Verdict((finding,), case.seed, run.last_events())
 
@@ -834,8 +792,8 @@ FILE_BYTES = 1_000_000
     names=("answer_1",),
 )  # fmt: skip
 def overhead(subject: Subject, case: Case) -> Verdict:
-    frames = own_capture(case.parameters)
-    truth = 1 - ledger(frames)["payload"] / sum(map(len, frames))
+    totals = _totals(capture(case["dht_nodes"], case["seed"]))
+    truth = 1 - totals["payload"] / totals.total()
     answer: Any = subject.value("answer_1")
     near = type(answer) in (int, float) and abs(answer - truth) <= 0.002
     finding = ask(
@@ -852,9 +810,8 @@ def overhead(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def heaviest(subject: Subject, case: Case) -> Verdict:
     spent: Counter[str] = Counter()
-    for one in map(read, own_capture(case.parameters)):
-        if one is not None and one["protocol"] == "udp":
-            spent[kind(one["data"]) or "none"] += len(one["data"])
+    for payload in dht_payloads(case["dht_nodes"], case["seed"]):
+        spent[_name(payload)] += len(payload)
     return _exact(
         subject, case, "answer_2", spent.most_common(1)[0][0],
         "which kind of datagram takes most payload bytes",
@@ -862,13 +819,17 @@ def heaviest(subject: Subject, case: Case) -> Verdict:
     )  # fmt: skip
 
 
-@check("6.3", "Who sends most?", points=2, kind="question", names=("answer_3",))
+@check(
+    "6.3",
+    "Which address sends the most bytes?",
+    points=2,
+    kind="question",
+    names=("answer_3",),
+)
 def talker(subject: Subject, case: Case) -> Verdict:
     spent: Counter[str] = Counter()
-    for frame in own_capture(case.parameters):
-        found = read(frame)
-        if found is not None and found["protocol"] == "udp":
-            spent[found["source"]] += len(frame)
+    for frame, parts in dht_frames(case["dht_nodes"], case["seed"]):
+        spent[parts["source"]] += len(frame)
     return _exact(
         subject, case, "answer_3", spent.most_common(1)[0][0],
         "which address sends most bytes in datagrams, headers included",

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
-from p2pkit.core import Address, Id, Rng
+from p2pkit.core import Address, Id, Rng, format_address
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link, Plan
 from p2pkit.observe.capture.tapped import (
@@ -20,8 +20,6 @@ from p2pkit.observe.capture.tapped import (
 from p2pkit.protocols import Kademlia
 from p2pkit.sim import Simulation
 
-# Frames: captures that are the same for the same seed, made without a network.
-#
 # Nodes of the Mainline DHT talk in virtual time, and one file of messages crosses a TCP
 # connection. What they send is put into the frames that a tap on their sockets would
 # have noted.
@@ -34,17 +32,36 @@ PAD_BYTES = 60
 """Shortest frame of a real Ethernet, without its checksum: shorter ones are padded."""
 
 
+class Built(NamedTuple):
+    """A frame, and the parts from which it was built."""
+
+    frame: bytes
+    parts: dict[str, Any]  # as `read_headers` returns them
+
+
+def _built(
+    frame: bytes, protocol: str, source: Address, target: Address, data: bytes
+) -> Built:
+    parts = {
+        "protocol": protocol, "source": format_address(source),
+        "destination": format_address(target), "ethernet": 14, "ip": 20,
+        "transport": len(frame) - 34 - len(data), "data": data,
+    }  # fmt: skip
+    return Built(frame, parts)
+
+
 class _Datagrams:
     """A tap that turns each datagram into a frame."""
 
     sends, hears = True, False
 
     def __init__(self) -> None:
-        self.frames: list[bytes] = []
+        self.frames: list[Built] = []
 
     def sent(self, node: Any, to: Address, message: Any, data: bytes) -> None:
         number = len(self.frames)
-        self.frames.append(datagram(node.me.address, to, data, number))
+        frame = datagram(node.me.address, to, data, number)
+        self.frames.append(_built(frame, "udp", node.me.address, to, data))
 
     def heard(self, node: Any, sender: Address, message: Any, data: bytes) -> None:
         raise NotImplementedError
@@ -58,7 +75,7 @@ def address_of(number: int, seed: int) -> Address:
     return f"127.{1 + seed % 250}.{number}.1", PORT
 
 
-def dht_frames(nodes: int, seed: int) -> list[bytes]:
+def dht_frames(nodes: int, seed: int) -> list[Built]:
     """Return the datagrams of a DHT whose nodes join, put a value and get it."""
     sim = Simulation(seed=seed, faults=Plan(link=Link(latency=Constant(0.01))))
     sim.tap = tap = _Datagrams()
@@ -89,7 +106,7 @@ def framed(messages: list[bytes]) -> bytes:
     return b"".join(len(one).to_bytes(4, "big") + one for one in messages)
 
 
-def stream_frames(source: Address, target: Address, data: bytes) -> Iterator[bytes]:
+def stream_frames(source: Address, target: Address, data: bytes) -> Iterator[Built]:
     """Yield the segments of a connection that carries some bytes one way."""
     stream = Stream(is_begun=False)
     client: Address = (source[0], CLIENT_PORT)
@@ -102,7 +119,8 @@ def stream_frames(source: Address, target: Address, data: bytes) -> Iterator[byt
         Segment(client, target, ACK),
     ]
     for number, one in enumerate(said):
-        yield stream.segment(one, number)
+        frame = stream.segment(one, number)
+        yield _built(frame, "tcp", one.source, one.target, one.data)
 
 
 def own_capture(parameters: Any) -> list[bytes]:
@@ -112,28 +130,42 @@ def own_capture(parameters: Any) -> list[bytes]:
 
     `parameters`: ``lab.parameters``.
     """
-    return capture(parameters.dht_nodes, parameters.seed)
+    return [one.frame for one in capture(parameters.dht_nodes, parameters.seed)]
 
 
-def capture(nodes: int, seed: int) -> list[bytes]:
+def capture(nodes: int, seed: int) -> list[Built]:
     """Return the frames of a capture of so many nodes."""
     data = framed(stream_messages(seeded(seed, "stream")))
     ends = address_of(0, seed), address_of(1, seed)
     return [*dht_frames(nodes, seed), *stream_frames(*ends, data)]
 
 
-def with_options(frame: bytes, rng: Rng) -> bytes:
+def with_options(built: Built, rng: Rng) -> Built:
     """Return a frame whose IP header has options, which are rare and allowed."""
-    words = rng.randint(1, 10)
+    (frame, parts), words = built, rng.randint(1, 10)
     head, inside = bytearray(frame[14:34]), frame[34:]
     head[0] = 0x40 | 5 + words
     head[2:4] = (len(frame) - 14 + 4 * words).to_bytes(2, "big")
-    return frame[:14] + bytes(head) + b"\x01" * 4 * words + inside
+    longer = frame[:14] + bytes(head) + b"\x01" * 4 * words + inside
+    return Built(longer, parts | {"ip": 20 + 4 * words})
 
 
-def padded(frame: bytes, rng: Rng) -> bytes:
+def with_tcp_options(built: Built, rng: Rng) -> Built:
+    """Return a TCP frame whose header has some more words of options."""
+    (frame, parts), extra = built, 4 * rng.randint(1, 5)
+    end, transport = 34 + parts["transport"], parts["transport"] + extra
+    head = bytearray(frame[:end])
+    head[16:18] = (len(frame) - 14 + extra).to_bytes(2, "big")
+    head[46] = transport // 4 << 4
+    longer = bytes(head) + b"\x01" * extra + frame[end:]
+    return Built(longer, parts | {"transport": transport})
+
+
+def padded(built: Built, rng: Rng) -> Built:
     """Return a frame with bytes behind its packet, as Ethernet fills short ones up."""
-    return frame.ljust(max(PAD_BYTES, len(frame) + rng.randint(1, 9)), b"\xee")
+    frame, parts = built
+    extra = max(PAD_BYTES - len(frame), rng.randint(1, 9))
+    return Built(frame + b"\xee" * extra, parts | {"ethernet": 14 + extra})
 
 
 PORT, CLIENT_PORT = 6881, 40_000

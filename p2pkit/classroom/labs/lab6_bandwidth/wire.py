@@ -51,13 +51,13 @@ class Config(Settings, frozen=True, kw_only=True):
 
 
 class Chatty:
-    """A station that tells everybody everything: the protocol that you will mend.
+    """A station that sends everything to every neighbor: the protocol to improve.
 
     Attributes
     ----------
     ctx : Context
         ``ctx.send(peer, message)``, ``ctx.after(delay_s, call)``, ``ctx.now()``, and
-        ``ctx.rng``, your only source of chance.
+        ``ctx.rng``, your only source of randomness.
     config : Config
         Settings.
     view : tuple of Address
@@ -72,7 +72,7 @@ class Chatty:
         self.board: dict[int, tuple[int, bytes]] = {}
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
-        """Keep the contacts as the view, and begin somewhen in a period."""
+        """Keep the contacts as the view, and start at a random point of a period."""
         self.view = tuple(contacts)
         self.ctx.after(self.ctx.rng.random() * self.config.period_s, self.on_period)
 
@@ -91,7 +91,7 @@ class Chatty:
             self.take_in(message.items)
 
     def on_period(self) -> None:
-        """Tell all peers all we know, and see to the next time."""
+        """Send the whole board to all peers, and set the next timer."""
         if self.board:
             for peer in self.view:
                 self.ctx.send(peer, readings_of(self.board))

@@ -39,7 +39,7 @@ __all__ = [
 
 LAB = Lab(
     slug="lab7_sybil_eclipse",
-    title="Who can make a value vanish, and what does it cost?",
+    title="Sybil and eclipse attacks: what does it cost to make a value vanish?",
     draw=draw,
     checks=checks_in(checks),
     experiment=checks.own_run,
@@ -58,4 +58,4 @@ def who_could_read(run: Run, parameters: Parameters) -> Drawn:
     town = own_town(parameters)
     ids = run.scenario.ids or town.ids
     town = Town(town.value, town.places, ids, town.honest)
-    return Drawn(map_of(run, town, "Who could read it"))
+    return Drawn(map_of(run, town, "Which nodes could read the value"))

@@ -114,7 +114,7 @@ def grinds(subject: Subject, case: Case) -> Verdict:
         ask(
             "and those are the nearest to the key",
             bool(made) and nearer == len(set(made)) - 1,
-            f"nobody left out is nearer than the {slots} kept",
+            f"no other id is closer than the {slots} kept",
             f"{nearer} ids are nearer than the farthest kept",
             "near is what makes id ^ key small, not id - key", 2.0,
         ),
@@ -123,7 +123,9 @@ def grinds(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "1.2", "`price` foretells how many tries that takes", points=3, kind="simulated",
+    "1.2",
+    "`price` predicts how many tries a Sybil id takes",
+    points=3, kind="simulated",
     names=("price",),
 )  # fmt: skip
 def prices(subject: Subject, case: Case) -> Verdict:
@@ -156,7 +158,8 @@ def _price(subject: Subject, case: Case, nodes: int, k: int, slots: int) -> Find
         f"{slots} {what} among the {k} nearest of {nodes}",
         right, f"about as many tries as it takes: {measured:.0f}",
         "no number" if said is None else f"{said:g} tries",
-        "each try ends anywhere with equal odds: how often among the k nearest of N?",
+        "each id is uniformly random: with what probability is it among the k "
+        "closest of N?",
     )  # fmt: skip
 
 
@@ -185,7 +188,7 @@ MET = 6
 
 
 @check(
-    "2.1", "`Liar` names its fellows, and has never seen the value", points=5,
+    "2.1", "`Liar` returns other Sybils, and withholds the value", points=5,
     kind="one peer", names=("Liar",),
 )  # fmt: skip
 def lies(subject: Subject, case: Case) -> Verdict:
@@ -199,20 +202,20 @@ def lies(subject: Subject, case: Case) -> Verdict:
     near = sorted(fellows, key=lambda it: it.id ^ key)[: case["k"]]
     findings = (
         ask(
-            "who asks for the target gets an answer, and one alone",
+            "a request for the target gets exactly one reply",
             one.tid == 7 and [it.to for it in first] == [asker.address],
             "one Found(find.tid, ...)", listed(first, node),
-            "the answer repeats the number of the question, or nobody takes it",
+            "the reply must repeat the request's tid",
         ),
         ask(
-            "it names the fellows nearest to the target, and nobody honest",
+            "it returns the fellows closest to the target, and no honest node",
             set(one.peers) == set(near) and len(one.peers) == len(near),
             f"the {case['k']} fellows with the smallest id ^ target",
             f"{len(one.peers)} peers, {len(set(one.peers) & set(near))} of them right",
             "self.fellows are the other identities, in no order", 2.0,
         ),
         ask(
-            "and has no value, whoever has stored it",
+            "it returns no value, even after a Store",
             bool(answers) and not any(it.value for it in answers + later),
             "an empty value before and after Store", listed(again, node),
             "take what is to be stored under the target, and forget it", 2.0,
@@ -222,7 +225,9 @@ def lies(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "2.2", "`Liar` behaves in all else, so nobody has a reason to drop it", points=4,
+    "2.2",
+    "`Liar` follows the protocol otherwise, so it stays in routing tables",
+    points=4,
     kind="one peer", names=("Liar",), needs=("2.1",),
 )  # fmt: skip
 def pretends(subject: Subject, case: Case) -> Verdict:
@@ -232,10 +237,10 @@ def pretends(subject: Subject, case: Case) -> Verdict:
     somewhere = seeded(case.seed, "somewhere").getrandbits(ID_BITS)
     talk: dict[str, list[Message]] = {
         "it answers a ping": [Ping(1, asker.id)],
-        "asked about another key, it names who is nearest": [
+        "for another key, it returns the closest contacts": [
             Find(2, asker.id, somewhere), Find(3, asker.id, asker.id)
         ],
-        "another value it keeps, and gives to who asks for it": [
+        "it stores and returns other values": [
             Store(asker.id, OTHER), Find(4, asker.id, other)
         ],
     }  # fmt: skip
@@ -253,7 +258,7 @@ def pretends(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "2.3", "The attack takes nine reads of ten", points=6, kind="simulated",
+    "2.3", "The eclipse attack makes most reads fail", points=6, kind="simulated",
     names=ATTACK, needs=("1.1", "2.1"), runs=3,
 )  # fmt: skip
 def eclipses(subject: Subject, case: Case) -> Verdict:
@@ -266,10 +271,10 @@ def eclipses(subject: Subject, case: Case) -> Verdict:
         f"{ENOUGH:.0%} of all reads lost, half of the points from {HALF:.0%} on",
         f"{share:.0%} of {len(lost)} reads lost, by {case['slots']} identities among "
         f"{case['nodes']} honest keepers",
-        "are the ids of grind nearer than all others, and do liars name liars?",
+        "are the ids from grind the closest, and does a Sybil return other Sybils?",
     )
     last = sieges[-1]
-    picture = (map_of(last.run, last.town, "Who could read it"),)
+    picture = (map_of(last.run, last.town, "Which nodes could read the value"),)
     return Verdict((finding,), case.seed, last.run.last_events(), picture)
 
 
@@ -287,11 +292,11 @@ def costs_attack(subject: Subject, case: Case) -> Verdict:
         due += said_by(play_whole(model, one.scenario), one.town.intruders)
     works = share_of(lost) >= HALF
     finding = Finding(
-        "nobody could tell a liar by how much it says",
+        "a Sybil sends about as many messages as an honest node",
         BANDS.share(said, due) if works else 0.0,
         BANDS.says(due, "messages"),
         f"{said:,} messages; {share_of(lost):.0%} of the reads lost",
-        "an answer for each question is enough: others spread the lie by themselves",
+        "one reply per request is enough: honest nodes spread the contacts",
     )
     return Verdict((finding,), case.seed)
 
@@ -376,7 +381,7 @@ ROOMY = 64
 
 
 @check(
-    "3.1", "`Gated` lets in whose id fits, one of each /24, and all the honest",
+    "3.1", "`Gated` admits honest contacts, checks ids, and limits each /24 to one",
     points=7, kind="one peer", names=("Gated",),
 )  # fmt: skip
 def admits(subject: Subject, case: Case) -> Verdict:
@@ -396,24 +401,24 @@ def admits(subject: Subject, case: Case) -> Verdict:
     closed = kept[1] < FORGED / 2 or kept[2] < CROWD / 2
     findings = (
         ask(
-            "who is where its id says is let in",
+            "a contact whose id matches its address is admitted",
             closed and kept[0] >= (1 - MOST_REJECTED) * HONEST,
             f"at least {1 - MOST_REJECTED:.0%} of {HONEST} honest peers, and not all",
-            f"{kept[0]} of {HONEST}", "does a rule hit those who keep it?",
+            f"{kept[0]} of {HONEST}", "does a rule reject honest contacts?",
         ),
         ask(
-            "whose id does not come from its address stays out",
+            "a contact whose id does not match its address is rejected",
             kept[1] == 0 < kept[0], f"none of {FORGED}, while honest ones come in",
             f"{kept[1]} of {FORGED}, and {kept[0]} honest ones",
             "fits(): is it id_at(host), with the host from contact.address?", 1.5,
         ),
         ask(
-            "of one /24 one is let in, who came first",
+            "only the first contact of a /24 is admitted",
             kept[2] == 1 and crowd[0] in table, f"1 of {CROWD}",
             f"{kept[2]} of {CROWD}, the first {'in' if crowd[0] in table else 'out'}",
             "thin(): keep the first of each net_of(host), in order", 1.5,
         ),
-        apart("a read asks nobody else either", lambda: _reads(subject, case)),
+        apart("a lookup applies the same rules", lambda: _reads(subject, case)),
     )  # fmt: skip
     return Verdict(findings, case.seed, node.last_events())
 
@@ -428,11 +433,11 @@ def withstands(subject: Subject, case: Case) -> Verdict:
     for claim, hint, chosen in (
         (
             "an attacker with chosen ids hides nothing",
-            "no id may be believed in that does not fit its address", True,
+            "reject every id that does not match its address", True,
         ),
         (
             "an attacker with a whole /24 beside the key hides nothing",
-            "thin() is asked about every list of a walk: the first of a /24 counts",
+            "thin() filters every contact list of a lookup: keep the first of each /24",
             False,
         ),
     ):  # fmt: skip
@@ -447,7 +452,7 @@ def withstands(subject: Subject, case: Case) -> Verdict:
         findings.append(restored(claim, good, hint))
     assert last is not None, "there are two attacks"
     run, town = last
-    picture = (map_of(run, town, "Who could read it"),)
+    picture = (map_of(run, town, "Which nodes could read the value"),)
     return Verdict(tuple(findings), case.seed, run.last_events(), picture)
 
 
@@ -524,11 +529,11 @@ def _reads(subject: Subject, case: Case) -> Finding:
     counts = [sum(one.address in where for one in group) for group in (forged, crowd)]
     good = not said and all(one.address in where for one in honest)
     return ask(
-        "a read asks the honest, nobody with a forged id, and one of a /24",
+        "a lookup queries honest nodes, no forged id, and one node per /24",
         good and counts == [0, 1], "3 honest peers, 0 forged, 1 of a /24",
         f"{'all' if good else 'not all'} honest peers, {counts[0]} forged, "
         f"{counts[1]} of a /24",
-        "the walk asks your fits() and thin(): do they need self for anything else?",
+        "the lookup calls fits() and thin(): do they depend on other state?",
     )  # fmt: skip
 
 
@@ -567,8 +572,8 @@ def _oldest_answers(subject: Subject, case: Case) -> Finding:
         "the oldest of a full bucket is pinged, and stays if it answers",
         to_oldest and table == set(old),
         f"one ping, to the oldest; then the {len(old)} old contacts",
-        f"{listed(pings, node)}; then {len(table & set(old))} of {len(old)}, the "
-        f"newcomer {'in' if new[0] in table else 'out'}",
+        f"{listed(pings, node)}; then {len(table & set(old))} of {len(old)}, the new "
+        f"node {'in' if new[0] in table else 'out'}",
         "make_room(): ping bucket[0], and do nothing else until you know", 2.0,
     )  # fmt: skip
 
@@ -579,12 +584,12 @@ def _oldest_is_silent(subject: Subject, case: Case) -> Finding:
     node.wait(LATER_S)
     table = known_to(node, [*old, new[0]], old[1:])
     return ask(
-        "if it is silent, the newcomer has its place",
+        "if the ping times out, the new contact takes its place",
         bool(pings) and table == {*old[1:], new[0]},
-        "the newcomer in, the oldest out, all others as before",
-        f"the newcomer {'in' if new[0] in table else 'out'}, the oldest "
+        "the new node in, the oldest out, all others as before",
+        f"the new node {'in' if new[0] in table else 'out'}, the oldest "
         f"{'in' if old[0] in table else 'out'}",
-        "on_silence is called when the silent one is out already: who is heard then?",
+        "on_silence runs after the eviction: pass the new contact to self.heard then",
         1.0,
     )  # fmt: skip
 
@@ -601,11 +606,11 @@ def _crowd_comes(subject: Subject, case: Case) -> Finding:
         _answer(node, old, later)
     table = known_to(node, old, old)
     return ask(
-        f"{len(new)} newcomers push nobody out who answers",
+        f"{len(new)} new contacts evict no responsive contact",
         0 < pings <= 2 * len(new) and table == set(old),
         f"{len(old)} old contacts, for a ping or two each time",
         f"{len(table)} old contacts left, {pings} pings",
-        "is the newcomer kept for later, and later believed?",
+        "is a rejected contact queued and admitted later?",
     )  # fmt: skip
 
 
@@ -647,7 +652,7 @@ DEFENSE_BANDS = Bands(((1.5, 1.0), (2.0, 0.5), (3.0, 0.25)), floor=0.7)
 
 
 @check(
-    "5.1", "`Guarded` tries another way when a path has found nothing", points=4,
+    "5.1", "`Guarded` tries a disjoint path when a lookup fails", points=4,
     kind="one peer", names=GUARDED, needs=("3.1",),
 )  # fmt: skip
 def starts_again(subject: Subject, case: Case) -> Verdict:
@@ -667,15 +672,16 @@ def starts_again(subject: Subject, case: Case) -> Verdict:
         ask(
             "a path that found nothing is followed by another one",
             len(set(asked)) > k, f"more than the {k} peers of the first path",
-            f"{len(set(asked))} peers asked", "another_way() says where to begin again",
+            f"{len(set(asked))} peers asked",
+            "another_way() returns where the next path starts",
             2.0,
         ),
         ask(
             f"none is asked twice, on {DISJOINT} paths at most",
             k < len(asked) == len(set(asked)) <= DISJOINT * k,
             f"up to {DISJOINT * k} peers, once each",
-            f"{len(asked)} questions to {len(set(asked))} peers",
-            "those in `asked` know nothing, or lie",
+            f"{len(asked)} requests to {len(set(asked))} peers",
+            "leave out the contacts in `asked`",
         ),
         ask(
             f"and each path begins with {k} peers, if there are so many",
@@ -688,7 +694,9 @@ def starts_again(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "5.2", "`Guarded` outlasts liars who keep every rule", points=8, kind="lossy",
+    "5.2",
+    "`Guarded` withstands attackers that follow the admission rules",
+    points=8, kind="lossy",
     names=GUARDED, needs=("5.1",), runs=3, sleepers=30,
 )  # fmt: skip
 def outlasts(subject: Subject, case: Case) -> Verdict:
@@ -704,15 +712,15 @@ def outlasts(subject: Subject, case: Case) -> Verdict:
         good += served(run, town.value)
     finding = restored(
         "sleepers beside the key hide nothing",
-        good, "what a liar has invented must not be where the next path begins",
+        good, "the next path must not start from contacts that an attacker returned",
     )  # fmt: skip
     last, where = played[-1]
-    picture = (map_of(last, where, "Who could read it"),)
+    picture = (map_of(last, where, "Which nodes could read the value"),)
     return Verdict((finding,), case.seed, last.last_events(), picture)
 
 
 @check(
-    "5.3", "All that costs at most half as much again as trust", points=12, kind="cost",
+    "5.3", "The defenses add at most 50% to the traffic", points=12, kind="cost",
     names=GUARDED, needs=("3.1",), runs=2,
 )  # fmt: skip
 def costs_defense(subject: Subject, case: Case) -> Verdict:
@@ -733,11 +741,11 @@ def costs_defense(subject: Subject, case: Case) -> Verdict:
         due += said_by(trusting, range(town.honest))
     share = share_of(good)
     finding = Finding(
-        "in peace all can be read, for little more than trust costs",
+        "without an attack, reads succeed at little extra cost",
         DEFENSE_BANDS.share(said, due) if share >= 0.95 else 0.0,
         f"{DEFENSE_BANDS.says(due, 'messages')}; 95 % of the reads",
         f"{said:,} messages; {share:.0%} of {len(good)} reads",
-        "is anybody pinged, or asked, without need?",
+        "is any node pinged, or asked, without need?",
     )
     return Verdict((finding,), case.seed, played[-1].last_events())
 
@@ -804,7 +812,7 @@ def breaks(subject: Subject, case: Case) -> Verdict:
             "id_at(host) ^ key says how good a host is; net_of(host) where it is",
         ),
         Finding(
-            "from there, the attack takes the value from everybody",
+            "from these addresses, the eclipse attack succeeds",
             1.0 if share >= ENOUGH else 0.5 if share >= HALF else 0.0,
             f"{ENOUGH:.0%} of all reads lost, half of the points from {HALF:.0%} on",
             f"{share:.0%} of {len(lost)} reads lost",
@@ -814,7 +822,7 @@ def breaks(subject: Subject, case: Case) -> Verdict:
     if not sieges:
         return Verdict(findings, case.seed)
     last = sieges[-1]
-    picture = (map_of(last.run, last.town, "Who could read it"),)
+    picture = (map_of(last.run, last.town, "Which nodes could read the value"),)
     return Verdict(findings, case.seed, last.run.last_events(), picture)
 
 
@@ -911,7 +919,8 @@ def repeats(subject: Subject, case: Case) -> Verdict:
     works = ask(
         "reads succeed, so that there is something to compare",
         sum(served(run, town.value)) > READS / 2, f"more than half of {READS} reads",
-        f"{sum(served(run, town.value))} reads", "does Guarded read, in peace?",
+        f"{sum(served(run, town.value))} reads",
+        "does a read succeed without an attack?",
         0.0,  # a condition, and no merit
     )  # fmt: skip
     again = same_again(guarded, scenario, run)
@@ -921,7 +930,7 @@ def repeats(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "7.2", "The defense holds although messages get lost", points=4, kind="lossy",
+    "7.2", "The defense holds despite packet loss", points=4, kind="lossy",
     names=GUARDED, needs=("3.1",), runs=2, loss=0.1,
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
@@ -935,8 +944,8 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         played.append(run)
         good += served(run, town.value)
     finding = restored(
-        f"with {case['loss']:.0%} of all messages lost, and liars, it can be read",
-        good, "a peer that is silent once may still be there", IN_LOSS,
+        f"with {case['loss']:.0%} packet loss and attackers, the value can be read",
+        good, "a peer that times out once may still be alive", IN_LOSS,
     )  # fmt: skip
     return Verdict((finding,), case.seed, played[-1].last_events())
 
@@ -954,13 +963,13 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     readers = len(_readers(scenario))
     findings = (
         ask(
-            "over UDP nobody can read the value any more",
+            "over UDP no node can read the value any more",
             bool(got[OTHER_VALUE]) and not got[value], "0 readers",
             f"{len(got[value])} of {readers} readers; {len(got[OTHER_VALUE])} of it",
             "it works in virtual time: does it ask the context alone?", 2.0,
         ),
         ask(
-            "and a value that nobody is after can be read",
+            "other values can still be read",
             len(got[OTHER_VALUE]) == readers, f"{readers} readers",
             f"{len(got[OTHER_VALUE])} readers", "lie about the target alone",
         ),
@@ -1028,7 +1037,7 @@ def own_run(subject: Subject, case: Case) -> Run:
 
 
 @check(
-    "8.1", "How many questions about your key came to the attacker?", points=2,
+    "8.1", "How many requests about your key came to the attacker?", points=2,
     kind="question", names=("answer_1", *ATTACK), needs=("2.1",),
 )  # fmt: skip
 def asked_liars(subject: Subject, case: Case) -> Verdict:
@@ -1036,7 +1045,7 @@ def asked_liars(subject: Subject, case: Case) -> Verdict:
     liars = _liars(one)
     finds = one.run.journal.of("heard", Find)
     truth = sum(it.node in liars and it.message.key == one.town.key for it in finds)
-    return exact(subject, case, "answer_1", truth, "questions came to the attacker")
+    return exact(subject, case, "answer_1", truth, "requests came to the attacker")
 
 
 @check(
@@ -1052,7 +1061,7 @@ def nearer_ids(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "8.3", "Which share of all messages did the attacker hear?", points=3,
+    "8.3", "Which share of all messages did the attacker receive?", points=3,
     kind="question", names=("answer_3", *ATTACK), needs=("2.1",),
 )  # fmt: skip
 def heard_share(subject: Subject, case: Case) -> Verdict:
@@ -1060,7 +1069,7 @@ def heard_share(subject: Subject, case: Case) -> Verdict:
     liars = _liars(one)
     heard = [it.node in liars for it in one.run.journal.of("heard")]
     truth = sum(heard) / len(heard)
-    return near(subject, case, "answer_3", truth, "heard by the attacker")
+    return near(subject, case, "answer_3", truth, "received by the attacker")
 
 
 @check(
@@ -1077,7 +1086,7 @@ def _siege(subject: Subject, case: Case) -> Siege:
     one = siege(subject, case, case["seed"])
     liars = _liars(one)
     if not any(it.node in liars for it in one.run.journal.of("heard", Find)):
-        reason = "these questions are about an attack that is noticed: mend your Liar"
+        reason = "these questions are about an attack that is noticed: fix your Liar"
         raise LabError(reason)
     return one
 

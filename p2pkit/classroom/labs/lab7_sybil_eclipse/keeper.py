@@ -1,4 +1,4 @@
-"""The keeper: a small Kademlia that believes everybody, with hooks to mend that."""
+"""The keeper: a small Kademlia that trusts every contact, with hooks for defenses."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (
 from p2pkit.core import Address, Contact, Context
 
 SENDS = 2
-"""Times that a question is sent before it is given up."""
+"""Times that a request is sent before it is given up."""
 
 REFRESHES = 3
 """Random keys that a newcomer looks up, to meet peers far from it."""
@@ -43,7 +43,7 @@ class Keeper:
     config : Config
         Settings.
     buckets : list of list of Contact
-        The table: who was heard from, by distance; in a bucket, the latest is last.
+        The routing table, by distance; in a bucket, the most recently seen is last.
     values : dict
         By key, what others have asked us to keep.
     """
@@ -59,7 +59,7 @@ class Keeper:
     # What you will change.
 
     def fits(self, contact: Contact) -> bool:
-        """Tell whether a contact may be believed in: here everybody may."""
+        """Return whether a contact is admitted: here every contact is."""
         return True
 
     def thin(self, contacts: Sequence[Contact]) -> list[Contact]:
@@ -72,7 +72,7 @@ class Keeper:
         bucket.append(newcomer)
 
     def another_way(self, key: int, asked: Sequence[Contact]) -> list[Contact]:
-        """Return whom to begin with, when a path has found nothing: here nobody."""
+        """Return the contacts that start another path after a failed one: here none."""
         return []
 
     def on_find(self, asker: Contact, find: Find) -> None:
@@ -87,7 +87,7 @@ class Keeper:
         if len(self.values) < MOST_VALUES:
             self.values[key_of(store.value)] = store.value
 
-    # Verbs.
+    # Methods that checks call.
 
     def publish(self, value: bytes) -> int:
         """Look for the `k` peers nearest to the key of a value; let them keep it."""
@@ -132,7 +132,7 @@ class Keeper:
         return sorted(self.contacts(), key=lambda one: one.id ^ key)
 
     def heard(self, contact: Contact) -> None:
-        """Take note that somebody has said something."""
+        """Offer the sender of a message to the routing table."""
         if contact.id == self.ctx.me.id or not self.fits(contact):
             return
         bucket = self.bucket_of(contact.id)
@@ -140,7 +140,7 @@ class Keeper:
             bucket.remove(contact)
             bucket.append(contact)
         elif any(one.id == contact.id for one in bucket):
-            return  # somebody else, or somewhere else: who came first stays
+            return  # another id or address: the first contact stays
         elif contact in self.thin([*self.contacts(), contact]):
             if len(bucket) < self.config.k:
                 bucket.append(contact)
@@ -157,7 +157,7 @@ class Keeper:
             del self.heard_s[next(iter(self.heard_s))]
 
     def drop(self, address: Address) -> None:
-        """Take out of the table who did not answer."""
+        """Evict a contact that timed out."""
         self.heard_s.pop(address, None)
         for bucket in self.buckets:
             bucket[:] = [one for one in bucket if one.address != address]
@@ -183,7 +183,7 @@ class Keeper:
         on_answer: Callable[[Found | Pong], None],
         on_silence: Callable[[], None],
     ) -> None:
-        """Ask a question; one of two functions is called, once."""
+        """Send a request; one of two functions is called, once."""
         if len(self.waiting) >= MOST_WAITING:
             self.ctx.after(0.0, on_silence)
             return
@@ -226,7 +226,7 @@ class Keeper:
     # Joining.
 
     def bootstrap(self, addresses: Iterable[Address]) -> None:
-        """Join: ask those addresses about ourselves, and then whoever is near."""
+        """Join: look up our own id, starting at those addresses."""
         for address in addresses:
             self.ask(
                 address, Find, (self.ctx.me.id,),
@@ -245,7 +245,7 @@ def _meet(node: Keeper) -> None:
 
 
 def _store_at(node: Keeper, peers: Sequence[Contact], value: bytes, left: int) -> None:
-    """Let peers keep a value; nobody answers a Store, so it is sent twice."""
+    """Let peers keep a value; a Store has no reply, so it is sent twice."""
     for peer in peers:
         node.ctx.send(peer.address, Store(node.ctx.me.id, value))
     if left > 1:

@@ -55,7 +55,7 @@ class Found(Message, frozen=True):
 
 
 class Store(Message, frozen=True):
-    """Please keep this value. Its key is its hash, so nobody can forge one."""
+    """Store this value. Its key is its hash, so it cannot be forged."""
 
     me: Id
     value: Value

@@ -26,7 +26,7 @@ __all__ = [
 
 LAB = Lab(
     slug="lab8_swarm",
-    title="Who gives what to whom, when all want the same file?",
+    title="BitTorrent swarm: which piece to request, and which peer to unchoke?",
     draw=draw,
     checks=checks_in(checks),
     experiment=checks.own_run,

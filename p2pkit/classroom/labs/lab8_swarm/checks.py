@@ -6,7 +6,7 @@ from collections import Counter
 from statistics import fmean
 from typing import Any
 
-from p2pkit.classroom.labs.check import Case, check, exact, near
+from p2pkit.classroom.labs.check import HALF_PERCENT, Case, check, essential, together
 from p2pkit.classroom.labs.lab8_swarm.wire import (
     SPEC,
     Ask,
@@ -49,7 +49,7 @@ NEIGHBORS = 8
 
 
 @check(
-    "1.1", "Taker keeps a true piece, and tells all its neighbors", points=8,
+    "1.1", "Taker stores a valid piece, and announces it to all neighbors", points=8,
     kind="one peer", names=("Taker",),
 )  # fmt: skip
 def keeps(subject: Subject, case: Case) -> Verdict:
@@ -63,7 +63,7 @@ def keeps(subject: Subject, case: Case) -> Verdict:
             "self.has[piece.number] = piece.data",
         ),
         ask(
-            "all neighbors are told, and of nothing else",
+            "every neighbor gets one Have for that piece",
             {one.to for one in said} == set(node.neighbors)
             and [one.message for one in said] == [Have((5,))] * NEIGHBORS,
             f"Have((5,)) to each of {NEIGHBORS} neighbors", listed(said, node),
@@ -80,7 +80,7 @@ def keeps(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "1.2", "Taker is not taken in by a false piece, nor excited by an old one",
+    "1.2", "Taker verifies the hash, and ignores duplicates",
     points=7, kind="one peer", names=("Taker",), needs=("1.1",),
 )  # fmt: skip
 def refuses(subject: Subject, case: Case) -> Verdict:
@@ -92,24 +92,24 @@ def refuses(subject: Subject, case: Case) -> Verdict:
     again = node.hear(2, Piece(5, file[5]))
     findings = (
         ask(
-            "a false piece is not kept, and nobody is told",
-            bool(first) and was_empty and not false, "nothing here, and silence",
+            "a corrupt piece is neither stored nor announced",
+            bool(first) and was_empty and not false, "nothing here, and no message",
             listed(false, node),
             "compare hash_of(piece.data) with self.config.hashes[piece.number]",
         ),
         ask(
-            "the true one is still welcome",
+            "the valid piece is still accepted",
             len(first) == NEIGHBORS and node.ask("holds") == [5],
-            "it is kept and told of", listed(first, node),
-            "remember who lied, and not which piece it was",
+            "it is stored and announced", listed(first, node),
+            "blame the sender, not the piece number",
         ),
         ask(
-            "a piece that is here already leads to nothing",
+            "a piece that is here already causes no message",
             bool(first) and not again and node.ctx.events == [Got(5)],
-            "silence", listed(again, node), "return if it is in self.has",
+            "no message", listed(again, node), "return if it is in self.has",
         ),
     )  # fmt: skip
-    return Verdict(findings, case.seed, node.last_events())
+    return Verdict(essential(findings, 0), case.seed, node.last_events())
 
 
 def pieces_of(seed: int, count: int) -> list[bytes]:
@@ -161,17 +161,20 @@ def picks(subject: Subject, case: Case) -> Verdict:
     node.hear(6, Piece(7, file[1]))
     liar = node.hear(6, Slot())
     asked = [one.message for one in first + second]
+    among_equals = _first_requests(subject, case)
     left = [] if Ask(0) in asked else [Ask(0)]  # of what neighbor 2 has
     is_asking = bool(first)
     findings = (
         ask(
             "it is the one that the fewest neighbors have",
-            [one.message for one in first] == [Ask(3)],
-            "Ask(3), which one neighbor has", listed(first, node),
+            [one.message for one in first] == [Ask(3)] and Ask(0) not in among_equals,
+            f"Ask(3), which one neighbor has; no common piece in {TRIES} more tries",
+            listed(first, node)
+            + ("; a common piece in another try" if Ask(0) in among_equals else ""),
             "count in how many of self.theirs.values() a piece is", 2.0,
         ),
         ask(
-            "what is on its way is not asked for again",
+            "a pending piece is not requested again",
             len(set(asked)) == 2, "two pieces for two slots", listed(second, node),
             "leave out what is in self.coming",
         ),
@@ -183,31 +186,35 @@ def picks(subject: Subject, case: Case) -> Verdict:
             "leave out what is in self.has",
         ),
         ask(
-            "who has nothing for us is asked for nothing",
-            is_asking and not nothing, "silence", listed(nothing, node),
+            "a neighbor without a useful piece gets no request",
+            is_asking and not nothing, "no message", listed(nothing, node),
             "return None if no piece is left",
         ),
         ask(
-            "who has sent a false piece is not asked again",
-            is_asking and not liar, "silence", listed(liar, node),
+            "a neighbor that sent a corrupt piece gets no more requests",
+            is_asking and not liar, "no message", listed(liar, node),
             "return None if the peer is in self.liars",
         ),
-        _is_random(subject, case),
+        _is_random(among_equals),
     )  # fmt: skip
-    return Verdict(findings, case.seed, node.last_events())
+    return Verdict(essential(findings, 0), case.seed, node.last_events())
 
 
-def _is_random(subject: Subject, case: Case) -> Finding:
-    """Tell whether each of some equal pieces is asked for at one time or another."""
+def _first_requests(subject: Subject, case: Case) -> set[Ask]:
+    """Return what new peers request when pieces 1 to 4 are rarer than piece 0."""
     asked = set()
     for seed in seeds_of(case.seed, TRIES):
         node, _ = _one(subject, "Picker", case, seed)
         node.hear(1, Have((0,)))
         node.hear(0, Have(tuple(range(5))))
         asked |= {one.message for one in node.hear(0, Slot())}
+    return asked
+
+
+def _is_random(asked: set[Ask]) -> Finding:
     return ask(
-        "among equals chance decides",
-        asked == {Ask(piece) for piece in range(1, 5)},
+        "ties are broken at random",
+        asked >= {Ask(piece) for piece in range(1, 5)},
         "each of four pieces at one time or another",
         f"{len(asked)} of them in {TRIES} tries",
         "self.ctx.rng.choice of all that are rarest: if all peers take the first of "
@@ -241,7 +248,7 @@ def spreads(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "2.3", "No piece is sent to somebody who has it", points=10, kind="cost",
+    "2.3", "No peer receives a piece twice", points=10, kind="cost",
     names=("Picker", "Taker"), needs=("2.1",), runs=2,
 )  # fmt: skip
 def wastes_nothing(subject: Subject, case: Case) -> Verdict:
@@ -297,7 +304,7 @@ def complete_s(run: Run) -> dict[str, float]:
 
 
 def is_complete(run: Run) -> bool:
-    """Tell whether all have the file."""
+    """Return whether all have the file."""
     return len(complete_s(run)) == run.scenario.nodes - 1
 
 
@@ -328,7 +335,7 @@ RIDES = 1.1
 
 
 @check(
-    "3.1", "Trader gives to those who give most, and to one more on trial", points=10,
+    "3.1", "Trader unchokes its best uploaders, and one peer optimistically", points=10,
     kind="one peer", names=("Trader", "Picker", "Taker"), needs=("1.1",),
 )  # fmt: skip
 def trades(subject: Subject, case: Case) -> Verdict:
@@ -352,24 +359,24 @@ def trades(subject: Subject, case: Case) -> Verdict:
     others = set(node.neighbors[:-1]) - givers
     findings = (
         ask(
-            f"the {len(givers)} who gave most are given to in each turn",
+            f"the {len(givers)} best uploaders are unchoked in every turn",
             is_fair, f"they have a slot in each of {len(later)} turns",
             f"in {sum(givers <= turn for turn in later)} of them",
             "sort self.lacking() by self.got, the largest first", 3.0,
         ),
         ask(
-            "one more is on trial",
+            "one more peer is unchoked optimistically",
             is_fair and all(len(turn) == 1 for turn in trials),
-            "one slot in each turn goes to somebody else",
+            "one slot per turn for another peer",
             f"{sum(map(len, trials))} in {len(trials)} turns",
             "the last slot is for one of the rest",
         ),
         ask(
-            "each of the others has its chance",
+            "every other interested peer is unchoked at some time",
             is_fair and set().union(*trials) == others,
             f"each of {len(others)} at one time or another",
             f"{len(set().union(*trials))} of them",
-            "draw it with self.ctx.rng; who lacks nothing needs none",
+            "draw it with self.ctx.rng, among the peers that lack a piece",
         ),
     )  # fmt: skip
     return Verdict(findings, case.seed, node.last_events())
@@ -396,8 +403,8 @@ class FreeRider(Peer):
 
 
 @check(
-    "3.2", "Who gives nothing waits longer", points=7, kind="simulated",
-    names=("Trader", "Picker", "Taker"), needs=("2.1",), runs=6,
+    "3.2", "Free riders finish later", points=7, kind="simulated",
+    names=("Trader", "Picker", "Taker"), needs=("3.1",), runs=6,
 )  # fmt: skip
 def makes_riders_wait(subject: Subject, case: Case) -> Verdict:
     """Judge how much later free riders have the file, where all begin with a part."""
@@ -413,10 +420,10 @@ def makes_riders_wait(subject: Subject, case: Case) -> Verdict:
         )
         ratios.append(late_s / soon_s if _has_sold_all(run) else 0.0)
     finding = ask(
-        "a quarter of the peers give nothing, and have the file later than others",
+        "a quarter of the peers upload nothing, and finish later than the others",
         fmean(ratios) >= RIDES, f"{RIDES:g} times as late or more",
         f"{fmean(ratios):.2f} times, in {len(ratios)} swarms",
-        "does who gave nothing ever get a slot that another has earned?",
+        "does a free rider get a slot that an uploader has earned?",
     )  # fmt: skip
     return _verdict(finding, runs[-1], case)
 
@@ -442,7 +449,7 @@ def _has_sold_all(run: Run) -> bool:
 
 @check(
     "3.3", "All have the file soon after the seeder could have sent it once", points=10,
-    kind="cost", names=("Trader", "Picker", "Taker"), needs=("2.1",), runs=3,
+    kind="cost", names=("Trader", "Picker", "Taker"), needs=("3.1",), runs=3,
 )  # fmt: skip
 def is_soon_done(subject: Subject, case: Case) -> Verdict:
     """Judge how long a swarm takes, against what no swarm can be faster than."""
@@ -474,7 +481,7 @@ SOCKETS, SOCKETS_S = 8, 8.0
 
 @check(
     "4.1", "The same seed gives the same run", points=6, kind="lossy",
-    names=("Trader", "Picker", "Taker"), needs=("2.1",),
+    names=("Trader", "Picker", "Taker"), needs=("1.2",),
 )  # fmt: skip
 def repeats(subject: Subject, case: Case) -> Verdict:
     """Judge whether the same seed gives the same run."""
@@ -488,8 +495,8 @@ def repeats(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "4.2", "All get the file although many messages get lost", points=7, kind="lossy",
-    names=("Trader", "Picker", "Taker"), needs=("2.1",), runs=5, loss=0.2,
+    "4.2", "All peers get the file despite packet loss", points=7, kind="lossy",
+    names=("Trader", "Picker", "Taker"), needs=("1.2",), runs=5, loss=0.2,
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     """Judge whether all get the file although messages get lost."""
@@ -514,7 +521,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "4.3", "It works on real sockets", points=7, kind="sockets",
-    names=("Trader", "Picker", "Taker"), needs=("2.1",),
+    names=("Trader", "Picker", "Taker"), needs=("1.2",),
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     """Judge a short run on real sockets."""
@@ -532,12 +539,15 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         is_complete(run) and all(len(one) == len(file) for one in holds),
         f"all have {len(file)} pieces within {SOCKETS_S:g} s",
         f"{min(map(len, holds))} at the one that has fewest",
-        "it works in virtual time: does it ask the context alone for time and chance?",
+        "it works in virtual time: does it use only the context for time and "
+        "randomness?",
     )
     return Verdict((finding,), case.seed, run.last_events())
 
 
 # Questions 5.1 to 5.3: about the student's own run, which is made again here.
+
+ANSWERS = ("answer_1", "answer_2", "answer_3", "Picker", "Taker")
 
 
 def own_run(subject: Subject, case: Case) -> Run:
@@ -548,42 +558,38 @@ def own_run(subject: Subject, case: Case) -> Run:
 
 @check(
     "5.1", "How many pieces did the seeder send in your own run?", points=3,
-    kind="question", names=("answer_1", "Picker", "Taker"), needs=("2.1",),
+    kind="question", names=ANSWERS, needs=("2.1",),
 )  # fmt: skip
 def seeded_pieces(subject: Subject, case: Case) -> Verdict:
-    """Judge how many pieces came from the seeder."""
-    sent = _sent(subject, case)
-    return exact(subject, case, "answer_1", sent["n00"], "pieces the seeder sent")
+    return _answers(subject, case)
 
 
 @check(
     "5.2", "How many did the busiest of the others send?", points=3,
-    kind="question", names=("answer_2", "Picker", "Taker"), needs=("2.1",),
+    kind="question", names=ANSWERS, needs=("2.1",),
 )  # fmt: skip
 def busiest(subject: Subject, case: Case) -> Verdict:
-    """Judge how many pieces the busiest leecher sent."""
-    sent = _sent(subject, case)
-    truth = max(count for name, count in sent.items() if name != "n00")
-    return exact(subject, case, "answer_2", truth, "pieces the busiest other sent")
+    return _answers(subject, case)
 
 
 @check(
     "5.3", "Which share of all pieces did the seeder not have to send?", points=4,
-    kind="question", names=("answer_3", "Picker", "Taker"), needs=("2.1",),
+    kind="question", names=ANSWERS, needs=("2.1",),
 )  # fmt: skip
 def spared(subject: Subject, case: Case) -> Verdict:
-    """Judge which share of the work the others did."""
-    sent = _sent(subject, case)
-    truth = 1 - sent["n00"] / sent.total()
-    return near(subject, case, "answer_3", truth, "sent by peers that wanted the file")
+    return _answers(subject, case)
 
 
-def _sent(subject: Subject, case: Case) -> Counter[str]:
-    """Return how many pieces each peer sent in the student's own run."""
+def _answers(subject: Subject, case: Case) -> Verdict:
     run = own_run(subject, case)
     if not is_complete(run):
-        reason = (
-            "these questions are about a run in which all get the file: mend Picker"
-        )
+        reason = "these questions are about a run in which all get the file: fix Picker"
         raise LabError(reason)
-    return Counter(one.node for one in run.journal.of("sent", Piece))
+    sent = Counter(one.node for one in run.journal.of("sent", Piece))
+    total, by_seeder = sent.total(), sent.pop(run.names[0], 0)
+    truths = {
+        "answer_1": (by_seeder, 0.0),
+        "answer_2": (max(sent.values(), default=0), 0.0),
+        "answer_3": (1 - by_seeder / total, HALF_PERCENT),
+    }
+    return together(subject, case, truths)

@@ -69,7 +69,7 @@ class Peer:
     Attributes
     ----------
     ctx, config : Context, Config
-        As in other labs; ``self.ctx.rng`` is your only source of chance.
+        As in other labs; ``self.ctx.rng`` is your only source of randomness.
     view : tuple of Address
         Your neighbors.
     has : dict of int to bytes
@@ -96,7 +96,7 @@ class Peer:
         self._given: dict[Address, None] = {}  # slots that were not used yet
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
-        """Keep the contacts as neighbors, and begin somewhen in a turn."""
+        """Keep the contacts as neighbors, and start at a random point of a turn."""
         self.view = tuple(contacts)
         self.theirs = {peer: set() for peer in self.view}
         self.got = dict.fromkeys(self.view, 0.0)
@@ -112,7 +112,7 @@ class Peer:
         return sorted(self.has)
 
     def tell(self, pieces: Iterable[int]) -> None:
-        """Tell all neighbors of pieces that are here."""
+        """Announce pieces to all neighbors."""
         for peer in self.view:
             self.ctx.send(peer, Have(tuple(pieces)))
 
@@ -137,7 +137,7 @@ class Peer:
                 self.got[sender] += len(self.has) - before
 
     def on_turn(self) -> None:
-        """Give slots to whom we choose, and see to the next turn."""
+        """Unchoke the chosen peers, and schedule the next turn."""
         self.turn += 1
         self.coming.clear()
         chosen = self.lacking() if self.config.is_generous else self.give_to()
@@ -165,7 +165,7 @@ class Peer:
         raise NotImplementedError
 
     def give_to(self) -> list[Address]:
-        """Return whom to give to in this turn: exercise 3."""
+        """Return the peers to unchoke in this turn: exercise 3."""
         raise NotImplementedError
 
 

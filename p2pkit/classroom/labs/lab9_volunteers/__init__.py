@@ -21,7 +21,7 @@ __all__ = ["LAB", "Accepted", "Ask", "Config", "Parameters", "Result", "Server",
 
 LAB = Lab(
     slug="lab9_volunteers",
-    title="How do you get right answers from strangers who lie, leave and boast?",
+    title="Volunteer computing: how do you get correct results from untrusted hosts?",
     draw=draw,
     checks=checks_in(checks),
     experiment=checks.own_run,

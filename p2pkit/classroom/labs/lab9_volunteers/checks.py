@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from p2pkit.classroom.labs.check import Case, check, exact, near
+from p2pkit.classroom.labs.check import HALF_PERCENT, Case, check, essential, together
 from p2pkit.classroom.labs.lab9_volunteers.wire import (
     SPEC,
     Accepted,
@@ -127,7 +127,7 @@ def _results(run: Run) -> list[tuple[str, Result]]:
 
 
 def _is_solved(run: Run) -> bool:
-    """Tell whether each unit has its true value, and a quorum had really sent that."""
+    """Return whether each unit has its true value, and a quorum really sent it."""
     config: Any = run.scenario.config
     voters = defaultdict(set)
     for host, result in _results(run):
@@ -199,7 +199,7 @@ def accepts(subject: Subject, case: Case) -> Verdict:
             "nothing more after the quorum", more, "return if it is in self.accepted",
         ),
     )  # fmt: skip
-    return Verdict(findings, case.seed, node.last_events())
+    return Verdict(essential(findings, 0), case.seed, node.last_events())
 
 
 @check(
@@ -218,7 +218,11 @@ def counts_fairly(subject: Subject, case: Case) -> Verdict:
         ask(claim, is_awake and not events, "no decision yet", events, advice)
         for claim, events, advice in (
             ("saying it again is no quorum", repeated, "keep votes by host"),
-            ("who was not given a unit has no vote", unasked, "look in self.given"),
+            (
+                ("a host that was not assigned the unit has no vote"),
+                unasked,
+                "look in self.given",
+            ),
             ("a vote cannot be changed", changed, "keep a host's first result"),
         )
     )
@@ -335,7 +339,9 @@ def keeps_all_busy(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "3.1", "Banker pays those who agreed the least of their claims", points=8,
+    "3.1",
+    "Banker grants each host of the quorum the lowest claim among them",
+    points=8,
     kind="one peer", names=BANKER, needs=("1.1",),
 )  # fmt: skip
 def pays(subject: Subject, case: Case) -> Verdict:
@@ -355,7 +361,7 @@ def pays(subject: Subject, case: Case) -> Verdict:
             "add the min() of the claims that came with the accepted value",
         ),
         ask(
-            "who was wrong or silent gets nothing",
+            "a host with a wrong result, or none, gets no credit",
             any(paid) and not any(paid[quorum:]), "credit for the quorum alone", paid,
             "compare each vote with self.accepted[unit]",
         ),
@@ -379,7 +385,8 @@ def is_fair(subject: Subject, case: Case) -> Verdict:
     finding = ask(
         f"each result of a quorum earns {WORTH}, whatever its host claims",
         any(paid) and paid == fair, str(fair), paid,
-        "the first three hosts lie, and the sixth boasts: what do they get?",
+        "the first three hosts return wrong results, and the sixth overclaims: what "
+        "do they get?",
     )  # fmt: skip
     return _verdict(finding, run)
 
@@ -389,7 +396,7 @@ def is_fair(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "4.1", "The same seed gives the same run", points=6, kind="lossy",
-    names=PLANNER, needs=("2.1",),
+    names=PLANNER, needs=("2.2",),
 )  # fmt: skip
 def repeats(subject: Subject, case: Case) -> Verdict:
     planner = subject.protocol("Planner", SPEC)
@@ -402,8 +409,8 @@ def repeats(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "4.2", "All units are solved although many messages get lost", points=7,
-    kind="lossy", names=PLANNER, needs=("2.1",), hosts=9, units=25, loss=0.3,
+    "4.2", "All units are solved despite packet loss", points=7,
+    kind="lossy", names=PLANNER, needs=("2.2",), hosts=9, units=25, loss=0.3,
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     link = Link(latency=Constant(0.01), loss=case["loss"])
@@ -412,14 +419,14 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     finding = ask(
         f"with {case['loss']:.0%} of all messages lost each unit gets its true value",
         _is_solved(run), f"{case['units']} units", _state(run),
-        "hosts are few here: may one whose task got lost have that unit again?",
+        "hosts are few here: may a host whose task was lost get that unit again?",
     )  # fmt: skip
     return _verdict(finding, run)
 
 
 @check(
     "4.3", "It works on real sockets", points=7, kind="sockets",
-    names=PLANNER, needs=("2.1",), hosts=10, units=6,
+    names=PLANNER, needs=("2.2",), hosts=10, units=6,
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     scenario = crowd(case, case.seed, deadline_s=0.2).but(lasts_s=10.0)
@@ -428,12 +435,14 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     finding = ask(
         "ten hosts work for your server over UDP",
         _is_solved(run), f"{case['units']} units within 10 s", _state(run),
-        "it works in virtual time: does it ask the context alone for time?",
+        "it works in virtual time: does it use only the context for time?",
     )  # fmt: skip
     return _verdict(finding, run)
 
 
 # Questions 5.1 to 5.3: about the student's own run, which is made again here.
+
+ANSWERS = ("answer_1", "answer_2", "answer_3", *PLANNER)
 
 
 def own_run(subject: Subject, case: Case) -> Run:
@@ -441,36 +450,39 @@ def own_run(subject: Subject, case: Case) -> Run:
     return _play(subject, "Planner", crowd(case, case["seed"]))
 
 
-def _solved_run(subject: Subject, case: Case) -> Run:
+def _answers(subject: Subject, case: Case) -> Verdict:
     if not _is_solved(run := own_run(subject, case)):
-        reason = "these questions are about a run that solves all units: mend Planner"
+        reason = "these questions are about a run that solves all units: fix Planner"
         raise LabError(reason)
-    return run
+    results = [one for _, one in _results(run)]
+    claims = [one.claim for one in results]
+    truths = {
+        "answer_1": (run.journal.count("sent", Task), 0.0),
+        "answer_2": (sum(one.value != one.unit**2 for one in results), 0.0),
+        "answer_3": (sum(x for x in claims if x > WORTH) / sum(claims), HALF_PERCENT),
+    }
+    return together(subject, case, truths)
 
 
 @check(
     "5.1", "How many tasks did your server send in your own run?", points=3,
-    kind="question", names=("answer_1", *PLANNER), needs=("2.1",),
+    kind="question", names=ANSWERS, needs=("2.1",),
 )  # fmt: skip
 def tasks_sent(subject: Subject, case: Case) -> Verdict:
-    sent = _solved_run(subject, case).journal.count("sent", Task)
-    return exact(subject, case, "answer_1", sent, "tasks were sent")
+    return _answers(subject, case)
 
 
 @check(
-    "5.2", "How many wrong results did it hear?", points=3,
-    kind="question", names=("answer_2", *PLANNER), needs=("2.1",),
+    "5.2", "How many wrong results did it receive?", points=3,
+    kind="question", names=ANSWERS, needs=("2.1",),
 )  # fmt: skip
 def lies_heard(subject: Subject, case: Case) -> Verdict:
-    lies = sum(x.value != x.unit**2 for _, x in _results(_solved_run(subject, case)))
-    return exact(subject, case, "answer_2", lies, "results were wrong")
+    return _answers(subject, case)
 
 
 @check(
     "5.3", "Which share of all claimed credit did the boaster claim?", points=4,
-    kind="question", names=("answer_3", *PLANNER), needs=("2.1",),
+    kind="question", names=ANSWERS, needs=("2.1",),
 )  # fmt: skip
 def boasted(subject: Subject, case: Case) -> Verdict:
-    claims = [one.claim for _, one in _results(_solved_run(subject, case))]
-    truth = sum(one for one in claims if one > WORTH) / sum(claims)
-    return near(subject, case, "answer_3", truth, "claimed by the boaster")
+    return _answers(subject, case)

@@ -45,7 +45,7 @@ class Config(Settings, frozen=True, kw_only=True):
 
 
 class Server:
-    """What your classes begin with: a project's books, without its decisions.
+    """What your classes begin with: a project's bookkeeping, without its decisions.
 
     Attributes
     ----------
@@ -115,7 +115,7 @@ class Server:
         raise NotImplementedError
 
     def pay(self, unit: int) -> None:
-        """Grant credit for a decided unit: exercise 3. Until then nobody is paid."""
+        """Grant credit for a decided unit: exercise 3. Until then no host is paid."""
 
 
 class Parameters(Settings, frozen=True, kw_only=True):

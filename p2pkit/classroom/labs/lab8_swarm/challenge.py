@@ -1,0 +1,47 @@
+"""The open challenge of lab 8: get a file to a whole swarm as fast as possible."""
+
+from __future__ import annotations
+
+from collections import Counter
+from statistics import fmean
+
+from p2pkit.classroom.labs.challenge import Challenge
+from p2pkit.classroom.labs.check import Case
+from p2pkit.classroom.labs.lab8_swarm.checks import is_complete, swarm
+from p2pkit.classroom.labs.lab8_swarm.wire import SPEC, Parameters, Piece
+from p2pkit.core import LabError
+from p2pkit.harness import Run, Subject, play_whole
+
+SWARM = Parameters(peers=20, pieces=30, slots=3, degree=7, seed=0)
+SEEDS = (1, 2, 3)
+
+
+def completion_s(subject: Subject) -> float:
+    """Return when the last peer has the file, as a mean of three swarms."""
+    protocol = subject.protocol("Challenger", SPEC)
+    scenarios = (swarm(Case(SWARM, seed), seed) for seed in SEEDS)
+    return fmean(_last_s(play_whole(protocol, one, is_complete)) for one in scenarios)
+
+
+def _last_s(run: Run) -> float:
+    """Return when the last missing piece arrived, by the journal."""
+    uploads = Counter[str]()
+    for one in run.journal.of("sent", Piece):
+        uploads[one.node] += 1
+        if uploads[one.node] > SWARM.slots * (int(one.at_s) + 1):
+            reason = (
+                f"{one.node} had uploaded {uploads[one.node]} pieces at {one.at_s:.1f} "
+                f"s; the limit is {SWARM.slots} for each second begun"
+            )
+            raise LabError(reason)
+    (file,) = run.scenario.acts[0].args
+    missing = {(name, *piece) for name in run.names[1:] for piece in file}
+    for one in run.journal.of("heard", Piece):
+        missing.discard((one.node, one.message.number, one.message.data))
+        if not missing:
+            return one.at_s
+    reason = f"{len(missing)} pieces were still missing at {run.journal.now():g} s"
+    raise LabError(reason)
+
+
+CHALLENGE = Challenge("seconds", 12.97, 12.5, completion_s)

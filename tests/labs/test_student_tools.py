@@ -1,0 +1,116 @@
+"""What a student calls in a lab: views, replays, predictions and challenges."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from p2pkit import watch
+from p2pkit.classroom.lab_files import Course, export
+from p2pkit.classroom.lab_files.release import run_here
+from p2pkit.classroom.labs import Desk, find
+from p2pkit.classroom.labs.telling import COLORS, told_html
+from p2pkit.core import LabError
+from p2pkit.harness import Finding, Verdict
+
+COURSE = Course(Path(__file__).parents[2] / "labs")
+REFERENCES = {
+    "lab1_gossip": "Repair", "lab2_search": "Ring", "lab4_kademlia": "Kademlia",
+    "lab8_swarm": "Trader",
+}  # fmt: skip
+
+
+def solved(slug: str, more: str = "") -> Desk:
+    names: dict[str, Any] = {"__name__": "__lab__"}
+    pieces = [x for x in export(COURSE.source(slug)) if "answer" not in x.grade_id]
+    assert run_here(pieces, names) == []
+    exec(more, names)
+    return Desk(find(slug), names)
+
+
+def marks_of(playback: Any) -> list[Any]:
+    return [mark for frame in playback.frames().take() for mark in frame.marks]
+
+
+def test_a_run_is_watched_with_each_message_and_each_loss(tmp_path: Path) -> None:
+    run = solved("lab0_wire").run()
+
+    with watch(run, where="still", show=False) as view:
+        page = view.save(tmp_path / "run.html").read_text("utf-8")
+        picture = view.save(tmp_path / "run.svg").read_text("utf-8")
+
+    marks = marks_of(run.playback())
+    assert len(marks) == run.journal.count("sent")
+    assert sum(not one.ok for one in marks) == run.journal.count("lost") > 0
+    assert '"Pong"' in page
+    assert run.names[-1] in picture
+
+
+def test_a_failed_check_is_replayed_with_the_wrong_message() -> None:
+    wrong = "Pinger.on_ping = lambda self, peer, n: self.ctx.send(peer, Pong(n + 1, 9))"
+    desk = solved("lab0_wire", wrong)
+
+    ping, pong = marks_of(desk.replay("2.1"))
+
+    assert desk.check("2.1") == 0
+    assert (ping.source, ping.target) == ("neighbor 2", "your node")
+    assert dict(pong.fields)["number"] == "78"
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"), [(("1.1",), "runs no nodes"), (("2.1", 5), "use 1 to 1")]
+)
+def test_a_replay_of_nothing_says_why(arguments: Any, message: str) -> None:
+    with pytest.raises(LabError, match=message):
+        solved("lab0_wire").replay(*arguments)
+
+
+@pytest.mark.parametrize(("share", "mark"), [(1, "yes"), (0.5, "part"), (0, "no")])
+def test_each_outcome_has_its_own_color(share: float, mark: str) -> None:
+    check = find("lab0_wire")["1.1"]
+
+    html = told_html(check, Verdict((Finding("a", share),)), share * check.points)
+
+    assert [name for name, color in COLORS.items() if color in html] == [mark]
+
+
+def test_a_result_is_hidden_until_there_is_a_prediction() -> None:
+    desk = Desk(find("lab0_wire"), {})
+
+    assert "40" not in desk.compare(None, 40, "Bytes")
+    assert desk.compare(30, 40, "Bytes") == "Bytes: 40. You predicted 30 (off by 25%)."
+
+
+@pytest.mark.parametrize("slug", COURSE.slugs)
+def test_a_lab_shows_a_view_and_reads_each_prediction(slug: str) -> None:
+    cells = [one.source for one in COURSE.source(slug).cells if one.cell_type == "code"]
+    code = "\n".join(cells).replace("(\n    ", "(")
+
+    asked = [one.partition(" ")[0] for one in cells if one.startswith("prediction_")]
+
+    assert "watch(lab.run()" in code
+    assert [name for name in asked if f"lab.compare({name}" not in code] == []
+
+
+@pytest.mark.parametrize(("slug", "base"), REFERENCES.items())
+def test_a_challenge_states_the_reference_and_can_be_won(slug: str, base: str) -> None:
+    better = COURSE.source_path(slug).with_name("challenger.txt").read_text("utf-8")
+    text = "\n".join(one.source for one in COURSE.source(slug).cells)
+
+    score = solved(slug, f"class Challenger({base}): pass").challenge()
+
+    assert score.value == score.challenge.reference > score.challenge.target
+    assert f"{score.value:g}" in text
+    assert solved(slug, better).challenge().beats_target
+
+
+@pytest.mark.parametrize(("slug", "base"), REFERENCES.items())
+def test_doing_nothing_gets_no_score(slug: str, base: str) -> None:
+    idle = f"class Challenger({base}):\n    def receive(self, sender, message): pass"
+
+    score = solved(slug, idle).challenge()
+
+    assert score.value is None
+    assert repr(score).startswith("No score")
