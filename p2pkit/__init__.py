@@ -1,7 +1,7 @@
-"""p2pkit: read, run, watch, break and mend peer-to-peer protocols.
+"""p2pkit: a teaching toolkit and test harness for peer-to-peer protocols.
 
-``from p2pkit import Cluster, watch`` is where most notebooks begin. What draws or
-tabulates is loaded when it is asked for, so importing the package stays cheap.
+Most notebooks begin with ``from p2pkit import Cluster, watch``. Plotting and table
+modules load on first use, which keeps the import fast.
 """
 
 from __future__ import annotations

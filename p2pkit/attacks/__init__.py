@@ -1,8 +1,8 @@
-"""Adversaries: protocols that misbehave on purpose, each beside its defense.
+"""Attackers: protocols that misbehave on purpose, to test defenses.
 
-They decide as any protocol does, and so run on both carriers; but only among the nodes
-of a cluster, let in with `Cluster.add_attackers`. Their messages reach the nodes of
-that cluster and nothing else, see `core.addresses`.
+Like any protocol they run on real sockets and in virtual time, but only inside a
+cluster (`Cluster.add_attackers`). They can send to that cluster's nodes only; see
+`core.addresses`.
 """
 
 from p2pkit.attacks.eclipse import Eclipse, EclipseConfig

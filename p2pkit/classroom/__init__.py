@@ -1,6 +1,6 @@
-"""Floor 7: what a class needs: protocol listings, experiments, foreign clients, labs.
+"""Teaching support: protocol listings, experiments, third-party clients and labs.
 
-What else takes long to load is loaded when it is asked for.
+Slow imports are deferred until first use.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Floor 8: the `p2pkit` command. It has no logic of its own."""
+"""The `p2pkit` command, a thin layer over the library."""
 
 from p2pkit.cli.app import main
 

@@ -1,7 +1,7 @@
-"""Floor 5: a cluster of nodes in processes of their own, or in virtual time.
+"""Clusters of nodes, in separate processes or in virtual time.
 
-`Cluster` is what a notebook holds. It is loaded when asked for, because the host
-processes import this room too and stay small without it.
+`Cluster` is the entry point. It loads on first use, because host processes also import
+this package and do not need it.
 """
 
 from __future__ import annotations

@@ -129,77 +129,75 @@ Which = int | str | Iterable[int | str]
 
 
 class Cluster:
-    """Nodes of one protocol, in processes of their own or in virtual time.
+    """A cluster of nodes of one protocol, in separate processes or in virtual time.
 
-    It starts at ``with``, at `start`, or when it is first used. It ends with
-    `close`, at the end of ``with``, when nobody holds it any more, and when this
-    process ends, in whatever way: then its host processes end too.
+    The cluster starts on entering ``with``, on `start`, or on first use. It ends, with
+    its host processes, on `close`, on leaving ``with``, when it is garbage collected,
+    or when this process exits for any reason.
 
     Parameters
     ----------
     protocol_class : type
-        What every node runs, see `core.Protocol`; a class from a cell will do.
+        The protocol that every node runs, see `core.Protocol`. It may be defined in a
+        notebook cell.
     nodes : int, optional
-        How many, from 1 to 60,000 (240,000 in virtual time); named ``n00``, ``n01``,
-        ... As many as the topology has if not given, or 32.
+        Number of nodes, from 1 to 60,000 (240,000 in virtual time), named ``n00``,
+        ``n01``, ... Default: the size of the topology, or 32.
     processes : int, optional
-        How many host processes; 4 if not given, or one for each thread of Dask's
-        workers. With one node in each, `kill` and `pause` act on processes.
+        Number of host processes. Default: 4, or one per Dask worker thread. With one
+        node per process, `kill` and `pause` act on processes.
     seed : int, optional
-        Starts every generator; a random one if not given, see `seed`.
+        Seeds every random generator. Default: random; see `seed`.
     carrier : {"real", "virtual"}
-        Processes and sockets, or virtual time. Virtual runs are the same for the same
-        seed, to the byte; real ones are not.
+        The backend: processes and sockets, or simulation in virtual time. Only virtual
+        runs are deterministic, byte for byte.
     network : {"host", "private"}
-        Where nodes are: on this machine's loopback, where others can meet them; or in
-        a network that the cluster has to itself, without a way out, in which sniffing
-        and forging take no rights (Linux; `p2pkit doctor` tells whether). Foreign
-        programs get in with `spawn`.
+        This machine's loopback, which other programs can reach; or an isolated network
+        namespace, where sniffing and spoofing need no root (Linux; see `p2pkit
+        doctor`). `spawn` starts external programs inside it.
     routers : mapping, or sequence of Router, optional
-        Who is behind which kind of NAT, in a private network or in virtual time:
-        ``{"port-restricted": 2 / 3}``, ``{"symmetric": [4, 5]}``, or for nodes that
-        share one ``[Router("full-cone", [4, 5])]``.
+        Which nodes are behind which type of NAT, in a private network or in virtual
+        time: ``{"port-restricted": 2 / 3}``, ``{"symmetric": [4, 5]}``, or
+        ``[Router("full-cone", [4, 5])]`` for nodes that share one.
     traversal : bool or TraversalConfig
-        Whether nodes get through these routers, by hole punching and relays.
+        Whether nodes use NAT traversal: hole punching and relays.
     addresses : {"own", "shared"}, optional
-        An address of 127.0.0.0/8 for each node (on Linux, and the default there), or
+        One address in 127.0.0.0/8 per node (Linux only, and the default there), or
         ports of 127.0.0.1.
     port : int, optional
-        The port of all, or with shared addresses of the first.
+        The port of every node; with shared addresses, of the first node.
     config : Settings, optional
         The protocol's settings.
     link : Link, optional
-        What packets cross, see `faults`.
+        The link model: latency, packet loss and so on; see `faults`.
     faults : sequence of Rule
-        Rules that hold from the start.
+        Fault rules that apply from the start.
     bootstrap : sequence of str or Address
-        Peers outside, as ``HOST:PORT``, that the first node joins through.
+        External peers, as ``HOST:PORT``, that the first node joins through.
     topology : str, path, iterable of pairs, DataFrame or networkx.Graph, optional
-        Who is linked to whom: ``complete``, ``ring``, ``tree``; the file of an edge
-        list or a graph, such as ``overlay.graphml``; or pairs as those of
-        `core.topologies`. Nodes with names keep them: ``cluster["ann"]``. Each node
-        joins through all it is linked to, and a warning names the links that are
-        missing then, or were added, where a protocol looks for others. Without it a
-        class may name its own, such as ``complete``; the others join in waves, each
-        through three nodes.
+        The initial links: ``complete``, ``ring``, ``tree``; an edge list or graph file
+        such as ``overlay.graphml``; or pairs as from `core.topologies`. Named nodes
+        keep their names: ``cluster["ann"]``. Each node joins through all its neighbors,
+        and a warning lists links that the protocol then dropped or added. Without this
+        argument the class's own `topology` applies; if it has none, nodes join in
+        waves, each through three others.
     run_folder : path, optional
-        Where settings, seed, versions, the trace and the hosts' log are kept.
+        Folder for the settings, seed, versions, trace and host log.
     progress : {"auto", "none"}
-        Whether starting is shown: in a notebook, or in a terminal.
+        Whether to show startup progress in a notebook or terminal.
     timeout_s : float, optional
-        How long starting, and each call without one of its own, may take: 60 s, or
-        600 s in virtual time or with routers, if not given. A protocol's
-        own setting of that name goes through `config`, such as
-        ``config=Kademlia.Config(timeout_s=2)``.
+        Timeout for startup, and the default for calls. Default: 60 s, or 600 s in
+        virtual time or with routers. Pass a protocol setting of the same name through
+        `config`, as in ``config=Kademlia.Config(timeout_s=2)``.
     launcher : DaskLauncher, optional
-        Starts the host processes on many machines; on this one if not given.
+        Starts the host processes on several machines. Default: this machine.
     **settings
         Changes to the protocol's settings, such as ``k=20``.
 
     Raises
     ------
     ClusterError, LocalProtocolError
-        If an argument makes no sense; the sentence says what would.
+        If an argument is invalid.
     """
 
     def __init__(
@@ -259,7 +257,7 @@ class Cluster:
 
     @patient_collector()
     def start(self) -> Self:
-        """Start the hosts and let every node join; returns when all have tried.
+        """Start the hosts and return once every node has attempted to join.
 
         Raises
         ------
@@ -292,7 +290,7 @@ class Cluster:
         return self
 
     def close(self) -> None:
-        """End every node and every process; `trace` and `seed` stay."""
+        """Stop every node and process; `trace` and `seed` remain available."""
         self._state = "closed"
         cells.forget(self)
         if self._finish is not None:
@@ -314,12 +312,12 @@ class Cluster:
     @recorded
     @patient_collector()
     def wait_ready(self, timeout_s: float | None = None) -> Self:
-        """Wait until the overlay has converged; nodes that lack something repair it.
+        """Wait until the overlay has converged, running maintenance where needed.
 
         Raises
         ------
         ClusterError
-            If it has not in time: the sentence says what is missing.
+            On timeout; the message says what is missing.
         """
         run = self.run
         shown = progress(self._options.progress, "converging", len(self))
@@ -339,13 +337,12 @@ class Cluster:
 
     @recorded
     def add(self, nodes: int = 1) -> list[Node]:
-        """Let more nodes join; return them.
+        """Add nodes to the cluster and return them.
 
         Raises
         ------
         ClusterError
-            If the cluster has a topology, in which they would have no place, or there
-            would be too many.
+            If the cluster has a fixed topology, or would exceed the maximum size.
         """
         if self._options.overlay is not None:
             reason = "a cluster with a topology does not grow: make one with more nodes"
@@ -360,7 +357,7 @@ class Cluster:
 
     @property
     def run(self) -> Run:
-        """What the cluster is made of; starts it if it has not started."""
+        """The cluster's running backend; starts the cluster if necessary."""
         if self._state == "not started":
             self.start()
         if self._run is None or self._state == "closed":
@@ -397,12 +394,12 @@ class Cluster:
 
     @property
     def seed(self) -> int:
-        """The number that starts every generator of this run."""
+        """The seed of every random generator in this run."""
         return self._task.seed
 
     @property
     def protocol_class(self) -> type[Any]:
-        """What every node runs."""
+        """The protocol class that every node runs."""
         return self._task.protocol_class
 
     @property
@@ -434,14 +431,14 @@ class Cluster:
         kwargs: dict[str, Any] | None = None,
         timeout_s: float | None = None,
     ) -> Any:
-        """Call a public verb of a node, as ``cluster[index].verb(...)`` does.
+        """Call a public method of a node, as ``cluster[index].method(...)`` does.
 
         Raises
         ------
         P2PError
-            Whatever the verb raises; `RequestTimeout` if it takes too long,
-            `ControlLost` if its process ends, `ClusterError` with the traceback if
-            the protocol's class has a bug.
+            Whatever the method raises; `RequestTimeout` if it takes too long,
+            `ControlLost` if its process ends, `ClusterError` with the traceback if the
+            protocol's class has a bug.
         """
         run = self.run
         future = run.call(index, verb, args, kwargs or {})
@@ -468,18 +465,18 @@ class Cluster:
         timeout_s: float | None = None,
         return_errors: bool = False,
     ) -> list[Any]:
-        """Do many calls, some at once; return their results in the order given.
+        """Make many calls concurrently; return their results in the order given.
 
         Parameters
         ----------
         calls : iterable of (int, str, tuple)
-            Index of the node, verb, arguments.
+            Node index, method name and arguments.
         in_flight : int
-            How many at once, at least 1.
+            Maximum number of concurrent calls, at least 1.
         timeout_s : float, optional
-            How long all of them may take.
+            Timeout for all calls together.
         return_errors : bool
-            Whether errors stand among the results; else the first is raised.
+            Return errors among the results instead of raising the first.
         """
         limit_s = self._limit_s(timeout_s)
         return call_many(self.run, calls, in_flight, limit_s, return_errors)
@@ -551,14 +548,14 @@ class Cluster:
 
     @recorded
     def step(self, messages: int = 1) -> None:
-        """Let virtual time pass until so many messages have arrived.
+        """Advance virtual time until the given number of messages has arrived.
 
         Raises
         ------
         ClusterError
-            If the cluster is on real sockets: nobody holds its messages back.
+            If the cluster runs on real sockets.
         RequestTimeout
-            If nodes have nothing to say for as long as a call may take.
+            If no message arrives within the cluster's timeout.
         """
         messages = whole("messages", messages)
         if messages < 1:
@@ -570,12 +567,12 @@ class Cluster:
     def wait_until(
         self, condition: Callable[[Self], bool], timeout_s: float | None = None
     ) -> Self:
-        """Wait until `condition(cluster)` is true; looked at about every 50 ms.
+        """Wait until `condition(cluster)` is true, checking about every 50 ms.
 
         Raises
         ------
         RequestTimeout
-            If it is not in time.
+            If the condition is still false at the timeout.
         """
         require_condition(condition)
         self.run.wait_until(lambda: condition(self), self._limit_s(timeout_s))
@@ -586,55 +583,56 @@ class Cluster:
 
     @recorded
     def kill(self, index: Which) -> None:
-        """End nodes abruptly, without goodbye; with a process of its own, SIGKILL.
+        """Crash nodes without notice; a node with its own process gets SIGKILL.
 
-        What its protocol's `save` returns just before is kept as a node's disk.
+        The result of the protocol's `save`, called just before, is kept as the node's
+        disk.
         """
         self._each(index, Run.kill)
 
     @recorded
     def stop(self, index: Which) -> None:
-        """Let nodes say goodbye and end; their disks are kept."""
+        """Stop nodes gracefully; their disks are kept."""
         self._each(index, Run.stop)
 
     @recorded
     def restart(self, index: Which, keep_state: bool = True) -> None:
-        """Start nodes again with name, id and address, and let them rejoin.
+        """Restart nodes with the same name, id and address, and let them rejoin.
 
-        One that still runs is stopped first. Several rejoin at once, through nodes
-        that ran all the while.
+        A running node is stopped first. Several nodes rejoin concurrently, through
+        nodes that stayed up.
 
         Parameters
         ----------
         index : int or iterable of int
             Which nodes.
         keep_state : bool
-            Whether it finds its disk again: what its protocol's `save` returned when
-            it was stopped or killed. A process that ended by itself leaves no disk.
+            Whether a node gets its disk back: what `save` returned when it was stopped
+            or killed. A process that exited on its own leaves no disk.
         """
         self._join(self._each(index, lambda run, seat: run.restart(seat, keep_state)))
 
     @recorded
     def pause(self, index: Which) -> None:
-        """Freeze nodes: they keep all they know, hear nothing and do nothing."""
+        """Pause nodes: they keep their state, but handle no messages or timers."""
         self._each(index, Run.pause)
 
     @recorded
     def resume(self, index: Which) -> None:
-        """Let frozen nodes go on."""
+        """Resume paused nodes."""
         self._each(index, Run.resume)
 
     @recorded
     def link(self, link: Link | None = None, **fields: Any) -> None:
-        """Set what packets cross, such as ``link(loss=0.1)``.
+        """Set the link model for all packets, as in ``link(loss=0.1)``.
 
         Parameters
         ----------
         link : Link, optional
-            The new link; the one of the beginning if not given: then no delay on
-            real sockets and 10 ms in virtual time, if the cluster was given none.
+            The new link. Default: the cluster's initial link, which unless given has no
+            delay on real sockets and 10 ms in virtual time.
         **fields
-            What differs from it, see `faults.Link`.
+            Changes to that link, see `faults.Link`.
         """
         run = self.run
         require_link(link)
@@ -647,17 +645,17 @@ class Cluster:
 
     @recorded
     def faults(self, *rules: Rule) -> Installed:
-        """Have rules hold on every node from now on; use as ``with`` to end them."""
+        """Apply fault rules to every node; used with ``with``, until the block ends."""
         return Installed(self.run, rules)
 
     @recorded
     def partition(self, groups: Sequence[Iterable[int]]) -> Installed:
-        """Split nodes, given by index, into groups that do not hear each other.
+        """Partition the network into groups of nodes, given by index.
 
         Raises
         ------
         ClusterError
-            If a node stands in two groups, or there are not two groups with nodes.
+            If a node is in two groups, or fewer than two groups have nodes.
         """
         return partition(self.run, groups)
 
@@ -696,31 +694,31 @@ class Cluster:
 
     @recorded
     def heal(self) -> None:
-        """Take out every rule that `faults` and `partition` put in; the link stays."""
+        """Remove every rule added by `faults` and `partition`; the link model stays."""
         heal(self.run)
 
     @recorded
     def at(self, at_s: float, do: str, *args: Any, lasts_s: float = inf) -> None:
-        """Do something to nodes later, while others call them.
+        """Schedule a call or a fault.
 
         Parameters
         ----------
         at_s : float
-            In how many seconds.
+            Seconds from now.
         do : str
             ``call``, or a fault: ``kill``, ``wipe`` (its disk too), ``restart``,
             ``pause``, ``slow``, ``clock``, ``cut``, ``mute``, ``flap``, ``loss``,
             ``latency``, ``duplication``, ``reordering``, ``corruption``.
         *args
-            Of a call node, verb, and the verb's arguments; of a fault the nodes that it
-            befalls, if any, and how much.
+            For a call: the node, the method and its arguments. For a fault: the
+            affected nodes, if any, and the amount.
         lasts_s : float
-            After how long a fault is mended; never, if not said.
+            Duration of a fault. Default: permanent.
 
         Raises
         ------
         ClusterError
-            At once, if this can never be done.
+            Immediately, if the action is invalid.
 
         Examples
         --------
@@ -734,7 +732,7 @@ class Cluster:
 
     @recorded
     def follow(self, steps: Iterable[Step]) -> Following:
-        """Do a whole plan, such as that of a `Chaos`; its `stop` ends it."""
+        """Run a schedule of faults, such as that of a `Chaos`, until its `stop`."""
         return follow(self.run, steps)
 
     @recorded
@@ -743,7 +741,7 @@ class Cluster:
         model: Model | str | os.PathLike[str],
         nodes: Iterable[int | str] | None = None,
     ) -> Churning:
-        """Return a context manager that lets nodes go and come, see `faults.churn`.
+        """Return a context manager in which nodes leave and rejoin; see `faults.churn`.
 
         Parameters
         ----------
@@ -751,8 +749,8 @@ class Cluster:
             How long nodes stay online and offline; or a trace of events, such as
             ``12.5 ann leave``, or of sessions; see `observe.read_churn`.
         nodes : iterable of int or str, optional
-            Which nodes; those that a trace names; else all but the first, so that there
-            is always one to join through.
+            The affected nodes. Default: those named in the trace, or else all but the
+            first, which remains as a bootstrap node.
         """
         run = self.run
         some: Iterable[int | str] = range(1, len(run.seats))
@@ -775,16 +773,16 @@ class Cluster:
         *,
         overwrite: bool = False,
     ) -> None:
-        """Save the disks of nodes, what their protocol's `save` returns, to a folder.
+        """Save the nodes' disks (the result of the protocol's `save`) to a folder.
 
         Parameters
         ----------
         folder : path
-            Where to; it is made if it is not there.
+            The destination, created if necessary.
         nodes : int or iterable of int, optional
-            Whose; if not given, of all that are alive.
+            The nodes to save. Default: all live nodes.
         overwrite : bool
-            Whether to replace a backup that is there; it stays until ours is whole.
+            Replace an existing backup, once the new one is complete.
         """
         from p2pkit.services.backup import Disk, write_backup
 
@@ -797,24 +795,24 @@ class Cluster:
     def restore(
         self, folder: str | os.PathLike[str], *, in_place: bool = False
     ) -> None:
-        """Bring the data of a backup into this cluster.
+        """Load a backup into this cluster.
 
         The data of `Storage`, `Dynamo`, `Crdt`, `Kademlia` and `Chord` is added to what
         is there, and the cluster may have another size and other settings. With other
-        protocols each saved node's namesake restarts from its disk.
+        protocols each node restarts from the saved disk of the same name.
 
         Parameters
         ----------
         folder : path
             What `backup` wrote.
         in_place : bool
-            Restart the very nodes that were saved from their disks instead.
+            Restart the saved nodes themselves from their disks instead.
 
         Raises
         ------
         P2PError
-            If the backup is damaged or does not fit: nothing has changed then. Or if
-            some of it could not be restored: all the rest was.
+            If the backup is damaged or incompatible; nothing is changed. Or if a part
+            could not be restored; the rest is restored.
         """
         from p2pkit.protocols.recovery import recovery_of
         from p2pkit.services.backup import read_backup, replay
@@ -844,7 +842,7 @@ class Cluster:
     # Looking at them from outside.
 
     def graph(self) -> nx.DiGraph[str]:
-        """Return who knows whom now, see `observe.overlay_graph`."""
+        """Return the current overlay graph, see `observe.overlay_graph`."""
         from p2pkit.observe import overlay_graph
 
         return overlay_graph(self.snapshot())
@@ -854,7 +852,7 @@ class Cluster:
         return self.run.snapshot(details)
 
     def details(self, index: int) -> dict[str, Any]:
-        """Return what a node's ``inspect()`` tells; empty if it is dead."""
+        """Return the result of a node's ``inspect()``; empty if the node is dead."""
         return self.run.details(self.run.seat_at(index))
 
     @property
@@ -864,7 +862,7 @@ class Cluster:
 
     @property
     def history(self) -> History:
-        """Every call of a node's verb: who was asked what, when, and what came back."""
+        """Every call of a node's method, with its arguments, times and result."""
         return self._run.history if self._run is not None else self.run.history
 
     @property
@@ -873,20 +871,20 @@ class Cluster:
         return self.run.counters()
 
     def counters_of(self, index: int) -> Counters:
-        """Return the counters of one node; those of a gone process are gone too."""
+        """Return the counters of one node; they are lost when its process exits."""
         seat = self.run.seat_at(index)
         found: list[Counters] | None = self.run.ask_node(seat, "counters", [seat.name])
         return seat.snapshot().counters if found is None else found[0]
 
     def frames(self, marks_hz: float = MARKS_HZ) -> Feed:
-        """Return a feed of what changes, the whole scene first; close it when done.
+        """Return a feed of changes, starting with the full state; close it when done.
 
-        Many may be open at once. Hosts tell what changes while one is.
+        Several feeds may be open at once. Hosts report changes only while one is.
 
         Parameters
         ----------
         marks_hz : float
-            Marks a second of the run at most; messages beyond it are counted.
+            Maximum messages shown per second of the run; the rest are only counted.
         """
         return self.run.watching.open_feed(marks_hz)
 
@@ -901,14 +899,14 @@ class Cluster:
         return Window(self.run, limit)
 
     def traffic(self, a: int, b: int) -> dict[str, Tally]:
-        """Return what passed between two nodes since they are watched, by kind.
+        """Return the traffic between two nodes, by message type.
 
-        Exact, both ways together.
+        The counts are exact and cover both directions, since watching began.
 
         Raises
         ------
         ClusterError
-            If nobody watches: counting begins with a feed, or a window of messages.
+            If no feed or message window is open; counting starts with one.
         """
         run = self.run
         one, two = run.seat_at(a), run.seat_at(b)
@@ -930,10 +928,10 @@ class Cluster:
         return dict(sorted(found.items()))
 
     def recent(self, index: int) -> list[Sighting]:
-        """Return the last messages of a node that were looked at, oldest first.
+        """Return a node's most recent sampled messages, oldest first.
 
-        All of them, unless its host carries thousands a second; empty if nobody
-        watches.
+        Every message is sampled unless the host handles thousands per second. The
+        result is empty if the cluster is not being watched.
         """
         seat = self.run.seat_at(index)
         if not self.run.watching.is_on:
@@ -951,35 +949,33 @@ class Cluster:
         strict: bool = False,
         overwrite: bool = False,
     ) -> Capture:
-        """Return a context manager that captures what the nodes send and hear.
+        """Return a context manager that captures the nodes' packets.
 
-        It gives `Packets`, which are there when the block ends; then one line tells
-        the source, why it was used, and the balance. All nodes stand still for some
-        milliseconds at the beginning and at the end, so that it adds up.
+        It yields `Packets`, complete when the block ends. One line then reports the
+        capture method, why it was chosen, and packets sent versus captured. All nodes
+        pause for a few milliseconds at both ends so that the counts agree.
 
         Parameters
         ----------
         path : path, optional
-            The file, as pcapng, with a note of the same name beside it; if not given,
-            a file that goes when nobody holds the packets any more.
+            The pcapng file; a note of the same name is written beside it. Default: a
+            temporary file, removed with the `Packets`.
         source : {"auto", "ring", "dumpcap", "tap"}
-            Who captures; the first of these that may, if not said.
+            The capture method. Default: the first of these that is permitted.
         limit_bytes : int
-            How long the file may get while packets come; what goes beyond it is
-            counted.
+            Maximum file size; further packets are only counted.
         strict : bool
-            Whether the end of the block raises `CaptureError` if packets were lost,
-            or the balance does not close.
+            Raise `CaptureError` at the end if packets were lost or the counts disagree.
         overwrite : bool
-            Whether the capture may replace a file that is there, and its note.
+            Replace an existing file and its note.
 
         Raises
         ------
         ClusterError
-            In virtual time, where nothing goes over a wire.
+            In virtual time, which has no packets.
         CaptureError
-            If nobody can capture, or the file cannot be written, is there already, or
-            has the name of its own note.
+            If no capture method works, or the file cannot be written, already exists,
+            or has the same name as its note.
         """
         return open_capture(
             self.run, self._options, path, source,
@@ -988,23 +984,23 @@ class Cluster:
 
     @property
     def captured(self) -> Packets | None:
-        """The packets of the latest capture, be it over or not, if somebody has them.
+        """The packets of the latest capture, running or finished, if still referenced.
 
-        A live view shows those of an edge that is clicked.
+        The live view shows them when an edge is clicked.
         """
         return self.run.captured()
 
     def dial(self, node: int, *, stream: bool | None = None) -> SimpleSocket:
         """Return a scapy socket to a node: ``sr1``, ``send``, ``sniff``, ``close``.
 
-        It takes no rights: the node sees a peer like any other.
+        No privileges are needed: the node sees an ordinary peer.
 
         Parameters
         ----------
         node : int
-            Whom to dial.
+            The node to connect to.
         stream : bool, optional
-            TCP or UDP, where the protocol has both; what it mostly uses if not given.
+            TCP or UDP, if the protocol has both. Default: its main transport.
         """
         return workbench(self).dial(address_of(self, node), stream)
 
@@ -1016,15 +1012,15 @@ class Cluster:
         timeout_s: float = ANSWER_S,
         stream: bool | None = None,
     ) -> Packet | None:
-        """Send one packet and return its answer, None if none comes in time.
+        """Send one packet and return the response, or None on timeout.
 
         Parameters
         ----------
         packet : Packet
-            A message alone, such as ``KRPC(...)``, which goes over an ordinary socket
-            and takes no rights; or a packet from ``IP(...)`` on, in a private network.
+            A bare message such as ``KRPC(...)``, sent over an ordinary socket without
+            privileges; or, in a private network, a packet starting with ``IP(...)``.
         node : int, optional
-            Whom to ask; a packet with an IP header may say so itself.
+            The destination, unless the packet's IP header names it.
         timeout_s : float
             How long to wait.
         stream : bool, optional
@@ -1043,14 +1039,14 @@ class Cluster:
         *,
         stream: bool | None = None,
     ) -> int:
-        """Send packets to nodes, whatever comes back; return how many went out.
+        """Send packets to nodes without waiting for responses; return the number sent.
 
         Parameters
         ----------
         packet : Packet or iterable of Packet
-            As for `sr1`. With an IP header the source may be any node's, forged.
+            As for `sr1`. With an IP header the source may be spoofed as any node's.
         node : int, optional
-            Whom to tell; a packet with an IP header may say so itself.
+            The destination, unless the packet's IP header names it.
         stream : bool, optional
             As for `dial`.
         """
@@ -1101,27 +1097,25 @@ class Cluster:
         config: Any = None,
         **settings: Any,
     ) -> list[Node]:
-        """Let attackers in: nodes of another class, that join as any node does.
+        """Add attackers: nodes of another class that join like any other node.
 
-        They know of each other from the start. Each is named ``x00``, ``x01``, ...,
-        and is ended with `stop`, `kill` and so on, as any node. From now on no node of
-        this cluster, honest or not, sends to an address that is no node of it; clients
-        that came from outside are not heard any more.
+        Attackers know each other from the start. They are named ``x00``, ``x01``, ...,
+        and `stop`, `kill` and so on apply to them. From then on no node, honest or not,
+        can send outside the cluster, and traffic from external clients is dropped.
 
         Parameters
         ----------
         protocol_class : type
-            What they run, such as `p2pkit.attacks.Eclipse`; a class from a cell
-            will do.
+            The attack, such as `p2pkit.attacks.Eclipse`; it may be defined in a cell.
         count : int
-            How many identities the attacker has: one node and one address each.
+            Number of identities, each one node with one address.
         machines : int
-            How many /24s those addresses are in; they go round them.
+            Number of /24 subnets that the addresses are spread over.
         processes : int
-            Host processes for them alone, on real sockets.
+            Number of additional host processes for them, on real sockets.
         config : Settings, optional
-            Their settings. Without it they have those of the cluster's nodes, where
-            they know a setting of that name, and their own defaults beside these.
+            Their settings. Default: the cluster's value for each setting that they
+            share, and their own defaults for the rest.
         **settings
             Changes to their settings, such as ``target=key``.
 
@@ -1133,7 +1127,7 @@ class Cluster:
         Raises
         ------
         ClusterError
-            If the cluster has a topology, or peers outside, or no room for so many.
+            If the cluster has a topology or external peers, or cannot hold so many.
         """
         seats = admit(
             self.run, self._options, protocol_class, count, machines, processes,
@@ -1144,34 +1138,34 @@ class Cluster:
 
     @property
     def attackers(self) -> list[Node]:
-        """The nodes that were let in with `add_attackers`, in order."""
+        """The nodes added with `add_attackers`, in order."""
         return [Node(self, one.index) for one in self.run.seats if one.is_attacker]
 
     @property
     def honest(self) -> list[Node]:
-        """The other nodes, in order."""
+        """The nodes that are not attackers, in order."""
         return [Node(self, one.index) for one in self.run.seats if not one.is_attacker]
 
     @property
     def targets(self) -> Targets:
-        """Where attack code and crafted packets may go: the nodes that run now."""
+        """The running nodes, which attack code and crafted packets may target."""
         return self.run.targets
 
     @recorded
     def forge(self, forged: Iterable[Forged]) -> Level:
-        """Have messages reach nodes in other nodes' names, see `attacks.spoofing`.
+        """Deliver messages with a spoofed source, see `attacks.spoofing`.
 
         Returns
         -------
         {"packets", "messages"}
-            How they went: in a private network as packets with a forged source; else,
-            for that takes rights, they are handed to the node as if they had come.
+            How they were delivered: as spoofed packets in a private network; otherwise
+            directly to the node, since spoofing would need root.
 
         Raises
         ------
         ForbiddenTarget
-            If one goes to what is no node of this cluster, or names as its source what
-            is none: that is where the answer would go.
+            If a destination is not a node of this cluster, or a source is not: the
+            response would go there.
         """
         return forge(self, forged)
 
@@ -1182,7 +1176,7 @@ class Cluster:
 
     @property
     def routers(self) -> Routers:
-        """Its routers: who reaches whom, what went through relays, and captures."""
+        """The cluster's NATs: reachability, relayed traffic and captures."""
         if self.run.routers is None:
             reason = 'this cluster has no routers: give routers={"symmetric": [4, 5]}'
             raise ClusterError(reason)
@@ -1191,8 +1185,8 @@ class Cluster:
     def open_socket(self, family: int, kind: int, proto: int = 0) -> socket.socket:
         """Open a socket in the cluster's network; the caller closes it.
 
-        In a private network its supervisor opens it and passes it over, so that a
-        process outside, without any rights, can sniff and send there.
+        In a private network the supervisor process opens the socket and passes it over,
+        so an unprivileged process outside can sniff and send there.
 
         Parameters
         ----------
@@ -1202,8 +1196,7 @@ class Cluster:
         Raises
         ------
         TransportError
-            If the system refuses it; the sentence says why, and its cause is the
-            `OSError`.
+            If the system refuses; its cause is the `OSError`.
         """
         return self.run.carrier.open_socket(family, kind, proto)
 
@@ -1214,25 +1207,24 @@ class Cluster:
         env: Mapping[str, str] | None = None,
         cwd: str | os.PathLike[str] | None = None,
     ) -> Spawned:
-        """Start a foreign program in the cluster's network.
+        """Start an external program in the cluster's network.
 
-        It ends with the cluster, and so does everything that it starts, also when this
-        process is killed. In a private network it may do there what takes root
-        elsewhere.
+        The program and its children end with the cluster, even if this process is
+        killed. In a private network it has privileges that need root elsewhere.
 
         Parameters
         ----------
         argv : sequence of str
-            The program and its arguments; no shell reads them.
+            The program and its arguments; no shell is used.
         env : mapping of str to str, optional
-            Its whole environment; ours if not given.
+            Its complete environment. Default: this process's.
         cwd : path, optional
-            The folder that it runs in; ours if not given.
+            Its working directory. Default: this process's.
 
         Raises
         ------
         SpawnFailed
-            If it cannot be started; the sentence says why.
+            If the program cannot be started.
         """
         if isinstance(argv, str) or not argv:
             reason = f'spawn takes a list such as ["serf", "agent"], not {brief(argv)}'
@@ -1275,10 +1267,10 @@ class Cluster:
 
 
 class Node:
-    """A handle for one node, made by ``cluster[i]``; it stays good over restarts.
+    """A handle for one node, from ``cluster[i]``; it stays valid across restarts.
 
-    Every public verb of the protocol is a method here. It blocks until the verb has
-    its result, and takes ``timeout_s`` beside the verb's own arguments.
+    Every public method of the protocol is available here. A call blocks until its
+    result is ready, and accepts ``timeout_s`` in addition to its own arguments.
 
     Examples
     --------
@@ -1321,32 +1313,32 @@ class Node:
 
     @property
     def is_attacker(self) -> bool:
-        """Whether it was let in with `Cluster.add_attackers`."""
+        """Whether the node was added with `Cluster.add_attackers`."""
         return self._seat.is_attacker
 
     @property
     def counters(self) -> Counters:
-        """What it sent, received and refused since it last started."""
+        """Counts of what the node sent, received and rejected since its last start."""
         return self._cluster.counters_of(self._index)
 
     def kill(self) -> None:
-        """Do `Cluster.kill` to this node."""
+        """Crash this node, see `Cluster.kill`."""
         self._cluster.kill(self._index)
 
     def stop(self) -> None:
-        """Do `Cluster.stop` to this node."""
+        """Stop this node gracefully, see `Cluster.stop`."""
         self._cluster.stop(self._index)
 
     def pause(self) -> None:
-        """Do `Cluster.pause` to this node."""
+        """Pause this node, see `Cluster.pause`."""
         self._cluster.pause(self._index)
 
     def resume(self) -> None:
-        """Do `Cluster.resume` to this node."""
+        """Resume this node, see `Cluster.resume`."""
         self._cluster.resume(self._index)
 
     def restart(self, keep_state: bool = True) -> None:
-        """Do `Cluster.restart` to this node."""
+        """Restart this node, see `Cluster.restart`."""
         self._cluster.restart(self._index, keep_state=keep_state)
 
     @property

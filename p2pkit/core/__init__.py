@@ -1,4 +1,4 @@
-"""Floor 1: ids, contacts, messages, events, errors, settings and the port."""
+"""The foundation: ids, contacts, messages, events, errors, settings and `Context`."""
 
 from p2pkit.core.addresses import (
     Address,

@@ -122,9 +122,9 @@ def short(number: int, id_bits: int = 160) -> str:
 
 
 class Contact(msgspec.Struct, frozen=True, gc=False, cache_hash=True):
-    """A peer's id and the address it is reached at.
+    """A peer's id and address.
 
-    When it was last heard from is kept by whoever listens for it (a bucket, a view).
+    The time it was last seen is kept by the bucket or view that holds the contact.
     """
 
     id: int
@@ -135,7 +135,7 @@ class Contact(msgspec.Struct, frozen=True, gc=False, cache_hash=True):
 
 
 class Edge(msgspec.Struct, frozen=True, gc=False):
-    """A neighbor as the picture shows it: who, and in which role."""
+    """A link to a neighbor in the overlay graph: its role and its contact."""
 
     kind: str  # the role, such as ``bucket``, ``successor``, ``finger`` or ``active``
     to: Contact  # the neighbor
@@ -156,12 +156,12 @@ NO_NODE_OF_OURS = "no node of this cluster"
 
 
 class ForbiddenTarget(P2PError):
-    """Attack code aimed at something that is no node of its own cluster.
+    """Attack code targeted something that is not a node of its own cluster.
 
     Parameters
     ----------
     target : object
-        What it aimed at: an address, or whatever was given for one.
+        The address, or the value given in place of one.
     """
 
     def __init__(self, target: object) -> None:

@@ -16,7 +16,7 @@ from typing import Literal
 Strategy = Literal["uniform", "proportional", "square-root"]
 
 POWERS: dict[str, float] = {"uniform": 0.0, "square-root": 0.5, "proportional": 1.0}
-"""Copies of a file go with this power of the share of queries that ask for it."""
+"""By strategy, the power of a file's popularity that its number of copies follows."""
 
 WORDS = (
     "amber", "birch", "cedar", "delta", "ember", "fjord", "grove", "heron", "inlet",
@@ -111,14 +111,13 @@ def zipf(items: int, exponent: float = 1.0) -> tuple[float, ...]:
 def replicate(
     popularity: Sequence[float], budget: int, strategy: Strategy, most: int
 ) -> tuple[int, ...]:
-    """Share a budget of copies out among files.
+    """Divide a budget of copies among files.
 
-    `popularity`: which share of the queries is for each file. `budget`: copies in all,
-    at least one and at most `most` a file. `strategy` ({"uniform", "proportional",
-    "square-root"}): whether each file gets as many copies, or as many as its queries
-    are, or as the roots of those: the last makes the mean search shortest [1]_. `most`:
-    copies of one file at most: the number of nodes. Returns tuple of int: copies of
-    each file; together exactly `budget`.
+    `popularity` is each file's share of the queries. `budget` is the total number of
+    copies, from 1 to `most` (the number of nodes) per file. With `strategy` "uniform"
+    all files get the same number; with "proportional" it follows popularity;
+    "square-root" minimizes the mean search size [1]_. Returns the copies per file,
+    which sum to `budget`.
 
     References
     ----------
@@ -148,7 +147,7 @@ def place(
     free_riders: float = 0.0,
     label: str = "",
 ) -> Content:
-    """Put copies of files on nodes at random, no two of one file on the same.
+    """Place copies of files on random nodes, at most one copy of a file per node.
 
     Parameters
     ----------
@@ -157,13 +156,13 @@ def place(
     copies : sequence of int
         How many of each, 1 to the number of nodes that share.
     nodes : int
-        How many nodes there are.
+        Number of nodes.
     seed : int or str
-        Starts the generator.
+        The random seed.
     free_riders : float
         Share of the nodes that share nothing, 0 to 1.
     label : str
-        A word that all names begin with, where there are files already.
+        A prefix for the file names, to distinguish them from existing files.
 
     Raises
     ------

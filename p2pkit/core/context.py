@@ -33,9 +33,10 @@ class Timer(Interface):
 
 
 class Context(Interface):
-    """What a driver gives a node: six things, and nothing else exists.
+    """A protocol's only interface to the outside, provided by its driver.
 
-    `me` is our id and address, `rng` our own generator, seeded by the run.
+    `me` is the node's id and address, and `rng` its random generator, seeded by the
+    run.
     """
 
     me: Contact
@@ -54,7 +55,7 @@ class Context(Interface):
         ...
 
     def emit(self, event: Event) -> None:
-        """Report an event to whoever watches."""
+        """Report an event to the trace and the live view."""
         ...
 
 
@@ -103,30 +104,30 @@ def _hear_nothing(peer: Address) -> None:
 
 
 class Protocol:
-    """The base of every protocol: a node's half of it, with a default for everything.
+    """The base class of protocols: one node's logic, with a default for every hook.
 
-    A first protocol is a `codec`, `receive` and a verb; each default below is there to
-    be replaced when yours knows better. A verb is any public method that drivers do not
-    call: ``cluster[3].greet("hello")`` calls it in whatever process the node lives.
+    A minimal protocol has a `codec`, `receive` and a public method; override the other
+    defaults as needed. Any public method that drivers do not call is available to
+    users: ``cluster[3].greet("hello")`` calls it in the process that runs the node.
 
     Attributes
     ----------
     ctx : Context
-        The way out: `send`, `after`, `emit`, and the node's own generator `rng`.
+        The interface to the outside: `send`, `after`, `emit`, and the generator `rng`.
     config : Settings
-        The protocol's settings, those of `Config`.
+        The protocol's settings, an instance of `Config`.
     contacts : sequence of Address
-        Whom this node was told of when it joined.
+        The addresses that this node was given when it joined.
     codec : Codec
-        What its messages look like on the wire, such as ``MsgpackCodec(Hello)``.
+        The wire format of its messages, such as ``MsgpackCodec(Hello)``.
     carrier : {"datagram", "stream", "both"}
-        What they travel on. On streams a node also hears ``on_connected(peer)`` and
-        ``on_closed(peer)``, and its class may name a `framing`.
+        The transport. With streams the driver also calls ``on_connected(peer)`` and
+        ``on_closed(peer)``, and the class may define a `framing`.
     Config : type
         The class of its settings.
     topology : str or None
-        Whom nodes are told of in a cluster that says nothing else: ``"complete"``, all
-        others; None, a few, for protocols that find the rest by themselves.
+        The contacts that nodes get if the cluster sets no topology: ``"complete"`` for
+        all other nodes; None for a few, if the protocol discovers the rest.
 
     Examples
     --------
@@ -166,25 +167,25 @@ class Protocol:
         return int.from_bytes(sha1(format_address(address).encode()).digest(), "big")
 
     def receive(self, sender: Address, message: Any) -> None:
-        """Handle one message; raise `RemoteProtocolError` to have it counted."""
+        """Handle one message; raise `RemoteProtocolError` to count it as invalid."""
         raise NotImplementedError
 
     def receive_stream(self, peer: Address, message: Any) -> None:
-        """Handle one message that came on a stream, where there are datagrams too."""
+        """Handle one message from a stream, in a protocol that also uses datagrams."""
         self.receive(peer, message)
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[Any]:
-        """Join through addresses known beforehand: here, keep them as `contacts`."""
+        """Join through the given addresses; by default, store them as `contacts`."""
         self.contacts = tuple(one for one in contacts if one != self.ctx.me.address)
         self.ctx.emit(Joined(len(self.contacts)))
         return done("bootstrap")
 
     def maintain(self) -> Operation[Any]:
-        """Do one round of the periodic repair at once: here, there is none."""
+        """Run one round of periodic maintenance now; by default, do nothing."""
         return done("maintain")
 
     def neighbors(self) -> Iterable[Edge]:
-        """Yield whom this node knows, for the picture and the oracles: its contacts."""
+        """Yield the neighbors for views and oracles; by default, the contacts."""
         for address in self.contacts:
             # Not the node's own generator: looking at a node must not change its run.
             rng: Any = Late(address)
@@ -192,7 +193,7 @@ class Protocol:
             yield Edge("contact", Contact(number, address))
 
     def inspect(self) -> dict[str, Any]:
-        """Return what the node knows as plain data: its public attributes."""
+        """Return the node's state as plain data; by default, its public attributes."""
         public = {
             name: value
             for name, value in vars(self).items()
@@ -209,14 +210,14 @@ class Protocol:
         return plain
 
     def save(self) -> bytes:
-        """Return what a node keeps on disk, for a restart with its state: nothing."""
+        """Return the state that survives a restart; by default, none."""
         return b""
 
     def restore(self, saved: bytes) -> None:
-        """Take up what `save` returned; called before `bootstrap`."""
+        """Load the state that `save` returned; called before `bootstrap`."""
 
     def stop(self) -> None:
-        """Say goodbye where the protocol has a word for it, and cancel the timers."""
+        """Leave gracefully, if the protocol supports that, and cancel the timers."""
 
 
 NOT_SHOWN = ("config", "contacts")

@@ -10,7 +10,7 @@ from typing import Any
 
 
 class P2PError(Exception):
-    """Base of every error that p2pkit raises on purpose."""
+    """The base class of all errors that p2pkit raises deliberately."""
 
     definite: bool = True
 
@@ -20,17 +20,17 @@ class ProtocolError(P2PError):
 
 
 class LocalProtocolError(ProtocolError):
-    """Our own caller asked for what the protocol forbids: fix the caller."""
+    """The local caller made an invalid request: fix the calling code."""
 
 
 class RemoteProtocolError(ProtocolError):
-    """A peer sent nonsense: drivers count it by reason, drop it and carry on.
+    """A peer sent an invalid message; drivers count it by reason and drop it.
 
     Parameters
     ----------
     reason : str
-        A few fixed words without values from the message, for it is a counter's
-        name: a peer must not be able to make up new ones.
+        A short fixed phrase that names a counter. It must not contain values from the
+        message, or a peer could create any number of counters.
     """
 
     def __init__(self, reason: str) -> None:
@@ -39,13 +39,13 @@ class RemoteProtocolError(ProtocolError):
 
 
 class RequestTimeout(P2PError, TimeoutError):
-    """No reply in time; what was asked may have happened at the other end."""
+    """No response arrived in time; the request may still have taken effect."""
 
     definite = False
 
 
 class TransportError(P2PError):
-    """A socket could not do what was asked of it."""
+    """A socket operation failed."""
 
 
 class PeerUnreachable(TransportError):
@@ -53,11 +53,11 @@ class PeerUnreachable(TransportError):
 
 
 class FrameTooLarge(TransportError):
-    """A message is longer than its carrier may take."""
+    """A message exceeds the maximum size of its transport."""
 
 
 class ClusterError(P2PError):
-    """The cluster could not do what was asked of it."""
+    """A cluster operation failed."""
 
 
 class SpawnFailed(ClusterError):
@@ -65,25 +65,25 @@ class SpawnFailed(ClusterError):
 
 
 class ControlLost(ClusterError):
-    """The control connection to a host process is gone, and its nodes with it."""
+    """The control connection to a host process was lost, along with its nodes."""
 
     definite = False
 
 
 class CaptureError(P2PError):
-    """Packets could not be captured, kept or read as was asked."""
+    """Packets could not be captured, written or read."""
 
 
 class LabError(P2PError):
-    """Said to a student: what was expected, what came, what to try next."""
+    """A message for a student: what was expected, what happened, and what to try."""
 
 
 class CrashWarning(UserWarning):
-    """A node crashed by a bug in its class while nobody waited for its answer."""
+    """A node crashed on a bug in its class, outside any call that could raise it."""
 
 
 class InvariantViolated(AssertionError):
-    """Something that must always hold did not: our bug, or the point of a lab."""
+    """An invariant does not hold: a bug in p2pkit, or one that a lab demonstrates."""
 
 
 MOST_SHOWN = 100
@@ -94,7 +94,7 @@ _SHORTENED.maxstring = _SHORTENED.maxother = _SHORTENED.maxlong = MOST_SHOWN
 
 
 def brief(value: Any) -> str:
-    """Return how a value looks in a sentence: only its ends, if it is long.
+    """Format a value for an error message, omitting the middle if it is long.
 
     Examples
     --------

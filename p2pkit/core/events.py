@@ -25,7 +25,7 @@ class Event(msgspec.Struct, frozen=True, tag=True):
 
 
 class Joined(Event, frozen=True):
-    """The node has found its place in the overlay and can be asked."""
+    """The node has joined the overlay and is ready for calls."""
 
     neighbors: int
 
@@ -50,16 +50,17 @@ class Heard(Event, frozen=True):
 
 
 class Step(msgspec.Struct, frozen=True):
-    """One request of an operation, as its trace keeps it.
+    """One request of an operation, as recorded in the trace.
 
     Parameters
     ----------
     peer : int
-        Id of the peer asked.
+        Id of the queried peer.
     hop : int
-        Referrals from our own table to this peer: 1 for a peer we knew ourselves.
+        Number of referrals that led to this peer; 1 for one in our routing table.
     asked_s, ended_s : float
-        When it was asked and when it answered or was given up; seconds of the run.
+        When the request was sent, and when it was answered or abandoned, in seconds of
+        the run.
     outcome : str
         ``answered``, ``failed``, or ``unanswered`` if the operation ended first.
     returned : tuple of int
@@ -75,24 +76,24 @@ class Step(msgspec.Struct, frozen=True):
 
 
 class Finished(Event, frozen=True):
-    """An operation that a public verb began has ended.
+    """An operation started by a public method has ended.
 
     Parameters
     ----------
     operation : int
         Number of the operation at its node, from 1.
     verb : str
-        The verb that began it.
+        The name of that method.
     target : int
-        The key it was about; 0 where there is none.
+        The operation's key, or 0 if it has none.
     ok : bool
-        Whether it reached its goal.
+        Whether it succeeded.
     began_s : float
         When it began, in seconds of the run.
     steps : tuple of Step
-        Whom it asked, in order of asking.
+        Its requests, in the order sent.
     error : str
-        The sentence that says why it failed; empty if it did not.
+        The error message; empty on success.
     """
 
     operation: int
@@ -114,16 +115,16 @@ class NoSocketLeft(Event, frozen=True):
 
 
 class Crashed(Event, frozen=True):
-    """A protocol raised an error that no rule foresees: a bug in its class.
+    """A protocol raised an unexpected exception: a bug in its class.
 
     Parameters
     ----------
     error : str
-        The error's class and sentence.
+        The exception's class and message.
     traceback : str
-        Where it came from, the latest call last.
+        The traceback, most recent call last.
     where : str
-        The last line of the class's author that led there, and its place.
+        The last line of the protocol's own code in the traceback, with its location.
     """
 
     error: str
@@ -132,13 +133,13 @@ class Crashed(Event, frozen=True):
 
     @classmethod
     def of(cls, error: BaseException) -> Self:
-        """Return the event for an error that came out of a protocol's class."""
+        """Return the event for an exception raised by a protocol."""
         said = f"{type(error).__name__}: {_said(error)}"
         lines = traceback.format_exception(error, limit=-20)
         return cls(said, "".join(lines), _own_line(error))
 
     def sentence(self, node: str) -> str:
-        """Say which node crashed, of what, and at which line of its class."""
+        """Return a message that names the node, the exception and the failing line."""
         return f"{node} crashed: {self.error}{self.where and f', {self.where}'}"
 
 
@@ -198,16 +199,16 @@ T = TypeVar("T")
 
 
 class Operation(Generic[T]):
-    """A result that is to come, without `async`: it ends once, then tells.
+    """A future without `async`: it completes once, then runs its callbacks.
 
     Parameters
     ----------
     verb : str
-        The public verb that began it.
+        The name of the public method that started it.
     target : int
-        The key it is about; 0 where there is none.
+        Its key, or 0 if it has none.
     number : int
-        Its number at the node, from 1; 0 if nobody counts.
+        Its sequence number at the node, from 1; 0 if unnumbered.
     began_s : float
         When it began, in seconds of the run.
     """
@@ -239,7 +240,7 @@ class Operation(Generic[T]):
         return self._result  # type: ignore[return-value]  # set by `finish`
 
     def finish(self, result: T) -> None:
-        """End with a result; what comes later changes nothing."""
+        """Complete with a result; later completions are ignored."""
         if not self.done:
             self.done, self._result = True, result
             then, self._then = self._then, ()
@@ -247,7 +248,7 @@ class Operation(Generic[T]):
                 call(self)
 
     def fail(self, error: P2PError) -> None:
-        """End with an error; what comes later changes nothing."""
+        """Complete with an error; later completions are ignored."""
         if not self.done:
             self.error = error
             self.finish(None)  # type: ignore[arg-type]  # `result` raises the error
@@ -356,7 +357,7 @@ class Trace:
     Parameters
     ----------
     limit : int
-        Records kept at most, at least 1. Beyond it the oldest are let go; `let_go`
+        Maximum number of records kept, at least 1. Older ones are dropped; `let_go`
         counts them, and `digest` still covers them.
 
     Examples
@@ -416,14 +417,14 @@ class Trace:
         return digest.hexdigest()
 
     def to_pandas(self) -> pd.DataFrame:
-        """Return a table with a row a record: time, node, event, and its fields.
+        """Return a table with one row per record: time, node, event and its fields.
 
         Steps are given as their number; `p2pkit.observe.paths.steps` tabulates them.
 
         Raises
         ------
         ModuleNotFoundError
-            If pandas is missing; the sentence names the extra that brings it.
+            If pandas is missing; the message names the extra that brings it.
         """
         pandas = load("pandas", "view")
         table: pd.DataFrame = pandas.DataFrame(

@@ -234,7 +234,7 @@ def _has_enum(value: Any) -> bool:
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
-    """Base of every protocol's settings."""
+    """The base class of every protocol's settings."""
 
     @classmethod
     def of(cls, config: Self | None = None, **changes: Any) -> Self:
@@ -264,17 +264,17 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
             raise LocalProtocolError(reason) from error
 
     def fitted(self, *, links: int, one_host: bool) -> Self:
-        """Return what fits a cluster better, before its caller's own changes.
+        """Return settings adapted to a cluster, before the caller's changes apply.
 
         Parameters
         ----------
         links : int
-            Links of the node that has most, where a topology is given; else 0.
+            The highest degree in the topology, or 0 without one.
         one_host : bool
-            Whether all nodes share an address, so that a crowd there says nothing.
+            Whether all nodes share an IP address, which makes per-host limits useless.
         """
         return self
 
     def scaled(self, nodes: int) -> Self:
-        """Return the defaults for a cluster that starts with so many nodes."""
+        """Return the defaults for a cluster with this many initial nodes."""
         return self

@@ -31,16 +31,16 @@ class Pending(Struct):
 
 
 class Requests:
-    """The requests of one node that wait for a reply.
+    """A node's pending requests, with retransmission and timeouts.
 
     Parameters
     ----------
     ctx : Context
         The node's driver.
     resend_s, timeout_s : float
-        Seconds between two sends of one request, and until it has failed.
+        The retransmission interval and the timeout, in seconds.
     limit : int
-        Requests in flight at most; one more fails at once.
+        Maximum pending requests; a further one fails immediately.
     """
 
     def __init__(
@@ -59,7 +59,7 @@ class Requests:
 
     @property
     def full(self) -> bool:
-        """Whether as many are in flight as may be."""
+        """Whether the limit of pending requests is reached."""
         return len(self._pending) >= self.limit
 
     def ask(
@@ -76,13 +76,13 @@ class Requests:
         Parameters
         ----------
         to : Address
-            Whom to ask; a reply counts from there alone.
+            The destination; replies from other addresses are ignored.
         make : callable
-            Makes the message of its transaction id: 4 bytes, hard to guess for others.
+            Builds the message from its transaction id, 4 bytes that are hard to guess.
         on_reply, on_failure, on_slow : callable
-            Called with the reply; when the time is over; when the first resend is due.
+            Called with the reply; on timeout; and when the first retransmission is due.
         sends : int, optional
-            How often it is sent at most; without it, until the time is over.
+            Maximum number of transmissions. Default: repeat until the timeout.
         """
         ctx = self.ctx
         if len(self._pending) >= self.limit:
@@ -103,14 +103,14 @@ class Requests:
         ctx.send(to, message)
 
     def settle(self, sender: Address, tid: bytes) -> Pending | None:
-        """Take out the request that `tid` from `sender` answers, if there is one."""
+        """Remove the pending request that `tid` from `sender` answers, if any."""
         pending = self._pending.get(tid)
         if pending is None or pending.to != sender:
             return None
         return self._pending.pop(tid)
 
     def stop(self) -> None:
-        """Forget every request without telling the askers."""
+        """Discard all pending requests without running their callbacks."""
         self._pending.clear()
         self._due.clear()
         if self._timer is not None:

@@ -62,16 +62,16 @@ def grid(rows: int, columns: int) -> Links:
 
 
 def erdos_renyi(n: int, odds: float, seed: int | str) -> Links:
-    """Link each pair of nodes with the same odds, independent of the others.
+    """Return an Erdos-Renyi graph: each pair is linked with the same probability.
 
     Parameters
     ----------
     n : int
         Number of nodes, at least 1.
     odds : float
-        Chance of each link, 0 to 1; ``d / (n - 1)`` gives a mean degree of d.
+        Probability of each link, 0 to 1; ``d / (n - 1)`` gives a mean degree of d.
     seed : int or str
-        Starts the generator.
+        The random seed.
 
     References
     ----------
@@ -112,16 +112,16 @@ def regular(n: int, degree: int, seed: int | str) -> Links:
 
 
 def small_world(n: int, degree: int, odds: float, seed: int | str) -> Links:
-    """Link nodes to their nearest on a ring, then rewire some links at random.
+    """Return a Watts-Strogatz graph: a ring lattice with randomly rewired links.
 
     Parameters
     ----------
     n, degree : int
         Nodes, and links of each before rewiring: even and less than `n`.
     odds : float
-        Chance that a link's far end moves to a random node, 0 to 1.
+        Probability that a link's far end moves to a random node, 0 to 1.
     seed : int or str
-        Starts the generator.
+        The random seed.
 
     References
     ----------
@@ -147,7 +147,7 @@ def small_world(n: int, degree: int, odds: float, seed: int | str) -> Links:
 
 
 def barabasi_albert(n: int, links: int, seed: int | str) -> Links:
-    """Add nodes one by one; each links to some there are, those with many rather.
+    """Return a scale-free graph, grown node by node by preferential attachment.
 
     Parameters
     ----------
@@ -157,7 +157,7 @@ def barabasi_albert(n: int, links: int, seed: int | str) -> Links:
         Links that each newcomer makes, at least 1 and less than `n`: half the mean
         degree. The first `links` + 1 nodes are all linked.
     seed : int or str
-        Starts the generator.
+        The random seed.
 
     References
     ----------
@@ -186,7 +186,7 @@ def barabasi_albert(n: int, links: int, seed: int | str) -> Links:
 
 
 def plrg(n: int, exponent: float, most: int, seed: int | str) -> Links:
-    """Link nodes at random, whose numbers of links follow a power law.
+    """Return a power-law random graph.
 
     The node of rank i wants ``most / i ** (1 / (exponent - 1))`` links, and at least
     one, so the share of nodes with d links falls like ``d ** -exponent``. All ends of
@@ -196,14 +196,14 @@ def plrg(n: int, exponent: float, most: int, seed: int | str) -> Links:
     Parameters
     ----------
     n : int
-        Number of nodes; 0 wants most links. A power law leaves small parts aside:
-        see `largest_part`.
+        Number of nodes; node 0 has the highest degree. The graph usually has small
+        separate components; see `largest_part`.
     exponent : float
-        Of the law, more than 1; measured ones lie between 2 and 3.
+        The exponent, above 1; measured networks have 2 to 3.
     most : int
-        Links that the first node wants, at least 1 and less than `n`.
+        The target degree of node 0, at least 1 and less than `n`.
     seed : int or str
-        Starts the generator.
+        The random seed.
 
     References
     ----------
@@ -225,10 +225,10 @@ def plrg(n: int, exponent: float, most: int, seed: int | str) -> Links:
 
 
 def largest_part(links: Iterable[tuple[int, int]]) -> Links:
-    """Return the links of the largest connected part, its nodes numbered from 0.
+    """Return the links of the largest connected component, renumbered from 0.
 
-    Their order stays as it was; of several largest parts it is that of the lowest
-    number. Nodes without links are in no part.
+    The order of nodes is kept. Of equally large components, the one with the lowest
+    node is chosen. Nodes without links belong to no component.
 
     Examples
     --------
@@ -246,7 +246,7 @@ def largest_part(links: Iterable[tuple[int, int]]) -> Links:
 
 
 def parts(linked: Mapping[int, Sequence[int]]) -> Iterator[set[int]]:
-    """Yield the nodes of each connected part, the one with the lowest number first."""
+    """Yield the nodes of each connected component, ordered by their lowest node."""
     met: set[int] = set()
     for start in sorted(linked):
         if start in met:

@@ -1,4 +1,4 @@
-"""Floor 2: what may go wrong, as rules that judge packets; drivers obey them."""
+"""Fault injection: rules that drop, delay or corrupt packets; churn and NAT models."""
 
 from p2pkit.faults.churn import Always, Change, Churn, HeavyTail, Memoryless
 from p2pkit.faults.link import (

@@ -27,12 +27,12 @@ KILL, RESTART = "kill", "restart"
 
 
 class Churn(Settings, frozen=True):
-    """Nodes that come and go on their own, each by itself.
+    """A churn model: each node leaves and rejoins independently.
 
     Parameters
     ----------
     session, downtime : Duration
-        How long a node stays, and how long it stays away.
+        The distributions of a node's time online and offline.
 
     Examples
     --------
@@ -47,17 +47,17 @@ class Churn(Settings, frozen=True):
 
     @property
     def alive(self) -> float:
-        """Share of the nodes that are alive in the long run, 0 to 1."""
+        """The long-run fraction of nodes that are alive, 0 to 1."""
         return self.session.mean_s / (self.session.mean_s + self.downtime.mean_s)
 
     def changes_hz(self, nodes: int) -> float:
-        """Return how many nodes go a second, and as many come, in the long run."""
+        """Return the long-run rate of departures per second, equal to that of joins."""
         return nodes / (self.session.mean_s + self.downtime.mean_s)
 
     def changes(
         self, rng: Rng, nodes: Iterable[int], until_s: float
     ) -> Iterator[Change]:
-        """Yield who goes and comes until `until_s`, in order of time.
+        """Yield the departures and joins until `until_s`, in time order.
 
         All nodes are alive at 0. Each node's next change is drawn when its last one
         was taken, so memory is one entry a node.
@@ -74,7 +74,7 @@ class Churn(Settings, frozen=True):
 
 
 class Change(NamedTuple):
-    """One node goes or comes: when, the place of the node, ``kill`` or ``restart``."""
+    """A departure or join: its time, the node's index, and ``kill`` or ``restart``."""
 
     at_s: float
     node: int
@@ -82,7 +82,7 @@ class Change(NamedTuple):
 
 
 class Duration(Protocol):
-    """How long something lasts."""
+    """A distribution of durations."""
 
     @property
     def mean_s(self) -> float:
@@ -107,12 +107,12 @@ class Always(_Time, frozen=True, tag=True):
     """The same duration each time."""
 
     def draw(self, rng: Rng) -> float:
-        """Return it; no chance is used up."""
+        """Return the duration, without drawing a random number."""
         return self.mean_s
 
 
 class Memoryless(_Time, frozen=True, tag=True):
-    """Exponential durations: whoever stayed long is as likely to go as others."""
+    """Exponentially distributed durations: uptime does not predict departure."""
 
     def draw(self, rng: Rng) -> float:
         """Return one duration in seconds."""
@@ -162,7 +162,7 @@ class Measured(Settings, frozen=True):
     def changes(
         self, rng: Rng, nodes: Sequence[int], until_s: float
     ) -> Iterator[Change]:
-        """Yield who goes and comes until `until_s`, in order of time.
+        """Yield the departures and joins until `until_s`, in time order.
 
         `nodes` stand for those of the trace, in order of appearance.
         """

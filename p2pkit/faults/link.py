@@ -117,7 +117,7 @@ class LogNormal(msgspec.Struct, frozen=True):
 
 
 class Chance(Protocol):
-    """The part of `random.Random` that faults use; the driver gives a seeded one."""
+    """The part of `random.Random` that faults use; the driver passes a seeded one."""
 
     def random(self) -> float:
         """Return a number in ``[0, 1)``."""
@@ -166,9 +166,9 @@ class Packet(msgspec.Struct, frozen=True, gc=False):
     at_s : float
         When it is sent, in seconds of the run.
     stream : bool
-        Whether it travels on a stream. There nothing is lost, doubled or
-        overtaken: a loss shows as the delay of a second sending, and a verdict
-        without deliveries breaks the stream.
+        Whether it travels on a stream, which never loses, duplicates or reorders: loss
+        appears as retransmission delay, and a verdict without deliveries breaks the
+        stream.
     """
 
     source: Address
@@ -179,7 +179,7 @@ class Packet(msgspec.Struct, frozen=True, gc=False):
 
 
 class Verdict(msgspec.Struct, frozen=True, gc=False):
-    """What becomes of one packet.
+    """A rule's decision about one packet.
 
     Parameters
     ----------
@@ -197,26 +197,27 @@ class Verdict(msgspec.Struct, frozen=True, gc=False):
 
 
 class Rule(Protocol):
-    """Judges packets; `None` leaves a packet to the next rule."""
+    """A fault rule: decides a packet's fate, or returns `None` to defer to the next."""
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
-        """Return what becomes of `packet`, or None if this rule has no say."""
+        """Return the verdict on `packet`, or None if this rule does not apply."""
         ...
 
 
 class Bandwidth:
-    """A rate, a burst that passes at once, and a queue that overflows.
+    """A bandwidth limit: a token bucket with a bounded queue.
 
     Parameters
     ----------
     bytes_per_s : float
-        What gets through, in payload bytes a second.
+        The rate, in payload bytes per second.
     burst_bytes : int
-        What passes without waiting after a silence: the bucket of tokens.
+        The size of the token bucket: bytes that pass at once after an idle period.
     queue_bytes : int
-        What may wait; a datagram that finds the queue full is dropped.
+        The queue size; a datagram that finds the queue full is dropped.
     per : {"link", "source", "target"}
-        Who shares the rate: each pair alone, or all that one node sends or gets.
+        What shares the rate: each pair of nodes, or all that one node sends or
+        receives.
 
     Notes
     -----
@@ -268,20 +269,20 @@ class Bandwidth:
 
 
 class Link(msgspec.Struct, frozen=True, kw_only=True):
-    """A link model; as a rule it decides every packet that reaches it.
+    """A link model; used as a rule, it decides every packet that reaches it.
 
     Parameters
     ----------
     latency : Latency
-        How long a packet is on its way.
+        The distribution of one-way delays.
     loss, duplication, reordering, corruption : float
-        Odds in ``[0, 1]`` that a datagram is dropped, arrives twice, is held back by
-        `reordering_s`, or arrives with one bit flipped. On a stream the first and
-        the last show as the delay of sending again, and the others do not happen.
+        Probability that a datagram is dropped, arrives twice, is delayed by
+        `reordering_s`, or has one bit flipped. On a stream, loss and corruption appear
+        as retransmission delay, and the other two do not occur.
     reordering_s : float
-        How long a datagram that others shall overtake is held back, in seconds.
+        The extra delay of a reordered datagram, in seconds.
     bandwidth : Bandwidth, optional
-        A limit to what gets through.
+        A bandwidth limit.
 
     Examples
     --------
@@ -312,7 +313,7 @@ class Link(msgspec.Struct, frozen=True, kw_only=True):
         return self.latency.delay_s
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict:
-        """Return what becomes of `packet`."""
+        """Return the verdict on `packet`."""
         wait_s = self.bandwidth.wait_s(packet) if self.bandwidth else 0.0
         if wait_s is None:
             return Verdict((), "link queue full")

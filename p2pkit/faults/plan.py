@@ -25,27 +25,27 @@ _DIRECT = Link()
 
 
 class Plan:
-    """An ordered list of rules over a default link; drivers ask it and obey.
+    """An ordered list of fault rules over a default link, which drivers apply.
 
-    The first rule that gives a verdict wins, and what no rule decides goes over
-    `link`. A change holds from the next packet on. A plan keeps copies, so that what
-    a rule remembers (a queue that is full) does not pass from one run to the next.
+    The first rule that returns a verdict wins; other packets go over `link`. A change
+    applies from the next packet. A plan copies its rules, so their state (such as a
+    full queue) does not leak between runs.
 
     Parameters
     ----------
     rules : iterable of Rule
-        The rules that hold from the start.
+        The initial rules.
     link : Link, optional
-        What every other packet crosses. Without one, a driver puts its own there:
-        no delay on real sockets, 10 ms in virtual time.
+        The link for all other packets. Default: the driver's, with no delay on real
+        sockets and 10 ms in virtual time.
 
     Attributes
     ----------
     fixed_delay_s : float or None
-        The delay of every packet if no rule and no chance is involved, so that a
-        driver need not ask; None if it must.
+        The delay of every packet if no rule or randomness is involved, so that a driver
+        can skip the plan; otherwise None.
     internet : Internet or None
-        The routers between the nodes, see `route`.
+        The NATs between the nodes, see `route`.
 
     Examples
     --------
@@ -71,7 +71,7 @@ class Plan:
 
     @property
     def rules(self) -> tuple[Rule, ...]:
-        """The rules that hold, in order of asking."""
+        """The active rules, in order of evaluation."""
         return tuple(self._rules.values())
 
     @property
@@ -93,7 +93,7 @@ class Plan:
         return handle
 
     def remove(self, handle: int) -> None:
-        """Take a rule out.
+        """Remove a rule.
 
         Raises
         ------
@@ -106,17 +106,17 @@ class Plan:
         self._refresh()
 
     def clear(self) -> None:
-        """Take every rule out; the link stays."""
+        """Remove every rule; the link stays."""
         self._rules.clear()
         self._refresh()
 
     def route(self, internet: Internet) -> None:
-        """Put routers between the nodes; rules go on naming nodes where they listen."""
+        """Put NATs between the nodes; rules still use their listening addresses."""
         self.internet = internet
         self._refresh()
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict:
-        """Return what becomes of `packet`."""
+        """Return the verdict on `packet`."""
         if self.internet is not None:
             source, to = map(self.internet.node_at, (packet.source, packet.to))
             packet = Packet(source, to, packet.size, packet.at_s, packet.stream)
@@ -142,12 +142,12 @@ Addresses = Iterable[Address] | None
 
 
 class Partition:
-    """The network falls into groups that do not hear each other.
+    """A network partition: packets between different groups are dropped.
 
     Parameters
     ----------
     groups : iterable of iterables of Address
-        The parts; a node in none of them talks to everyone.
+        The groups; a node in none of them reaches all nodes.
     """
 
     def __init__(self, groups: Iterable[Iterable[Address]]) -> None:
@@ -167,20 +167,20 @@ class Partition:
 
 
 class OneWayCut:
-    """Nothing gets from `sources` to `targets`; the other way all is well."""
+    """An asymmetric partition: drops packets from `sources` to `targets` only."""
 
     def __init__(self, sources: Addresses, targets: Addresses) -> None:
         self._sources, self._targets = _set_of(sources), _set_of(targets)
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
-        """Drop what goes the cut way."""
+        """Drop packets in the blocked direction."""
         if _matches(packet, self._sources, self._targets):
             return Verdict((), "one-way cut")
         return None
 
 
 class Isolate:
-    """These nodes send and get nothing, not even among themselves."""
+    """Drops all packets to and from these nodes, including those between them."""
 
     def __init__(self, addresses: Iterable[Address]) -> None:
         self._addresses = frozenset(addresses)
@@ -193,7 +193,7 @@ class Isolate:
 
 
 class Loss:
-    """Some packets get lost; the others go on to the next rule.
+    """Random packet loss; surviving packets go on to the next rule.
 
     Parameters
     ----------
@@ -211,7 +211,7 @@ class Loss:
         self._sources, self._targets = _set_of(sources), _set_of(targets)
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
-        """Drop a packet with the rule's odds."""
+        """Drop a packet with the rule's probability."""
         if not _matches(packet, self._sources, self._targets):
             return None
         if packet.stream:
@@ -221,14 +221,14 @@ class Loss:
 
 
 class Flapping:
-    """Another rule that comes and goes: it holds in every second stretch of time.
+    """Applies another rule intermittently, in every second interval.
 
     Parameters
     ----------
     rule : Rule
-        What judges packets while it holds.
+        The rule to apply.
     every_s : float
-        How long it holds, and how long it does not, in seconds.
+        The length of each active and each inactive interval, in seconds.
     """
 
     def __init__(self, rule: Rule, every_s: float) -> None:
@@ -238,18 +238,18 @@ class Flapping:
         self.rule, self.every_s = rule, every_s
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
-        """Ask the other rule while it holds."""
+        """Apply the other rule during its active intervals."""
         is_on = packet.at_s // self.every_s % 2 == 0
         return self.rule.judge(packet, rng) if is_on else None
 
 
 class Only:
-    """Another rule, such as a `Link`, for some packets only.
+    """Applies another rule, such as a `Link`, to some packets only.
 
     Parameters
     ----------
     rule : Rule
-        What judges the packets that match.
+        The rule for matching packets.
     sources, targets : iterable of Address, optional
         Only packets from and to these nodes; all if not given.
     """
@@ -261,22 +261,22 @@ class Only:
         self._sources, self._targets = _set_of(sources), _set_of(targets)
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
-        """Ask the other rule about packets that match."""
+        """Apply the other rule to matching packets."""
         if _matches(packet, self._sources, self._targets):
             return self.rule.judge(packet, rng)
         return None
 
 
 class Impairment:
-    """Makes the plan's link worse in one way. Unlike links, several of them add up.
+    """Degrades one property of the plan's link. Unlike links, impairments combine.
 
     Parameters
     ----------
     field : {"latency", "loss", "duplication", "reordering", "corruption"}
-        What gets worse.
+        The property to degrade.
     much : float
-        Odds, which strike independently of the link's and of each other; or seconds,
-        whose sum takes the place of the link's latency.
+        A probability, independent of the link's and of other impairments; or seconds,
+        whose sum replaces the link's latency.
     node : Address, optional
         Only packets from or to this node; all if not given.
     peer : Address, optional
@@ -293,7 +293,7 @@ class Impairment:
         self.field, self.much, self.node, self.peer = field, much, node, peer
 
     def judge(self, packet: Packet, rng: Chance) -> None:
-        """Leave the packet to the next rule: its turn comes at the link."""
+        """Defer to the next rule: an impairment is applied at the link."""
 
 
 def _impaired(link: Link, impairments: list[Impairment], packet: Packet) -> Link:

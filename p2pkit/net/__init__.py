@@ -1,4 +1,4 @@
-"""Floor 3: real sockets under asyncio or uvloop."""
+"""The driver that runs protocols on real sockets, under asyncio or uvloop."""
 
 from p2pkit.net.datagrams import DatagramContext, DatagramNode
 from p2pkit.net.network import Network

@@ -1,6 +1,6 @@
-"""Floor 4: what was seen: snapshots of the overlay, traces, and the oracles.
+"""Observation: overlay snapshots, traces, and oracles that check invariants.
 
-Everything here reads data; nothing asks a node behind the cluster's back.
+This package only reads data; it reaches nodes through their cluster.
 """
 
 from __future__ import annotations

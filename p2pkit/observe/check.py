@@ -57,10 +57,10 @@ NOBODY = "No node is alive."
 
 
 class Watched(Protocol):
-    """What an oracle asks of a cluster."""
+    """The interface that an oracle needs from a cluster."""
 
     def snapshot(self, details: bool = False) -> Snapshot:
-        """Return all nodes as they are now; with `details`, what they know inside."""
+        """Return the state of all nodes; with `details`, their internals too."""
         ...
 
     def __len__(self) -> int: ...
@@ -77,20 +77,20 @@ def k_closest(
     k: int | None = None,
     seed: int = 0,
 ) -> Verdict:
-    """Examine whether lookups return exactly the k closest alive nodes, in order.
+    """Check whether lookups return exactly the k closest alive nodes, in order.
 
     Parameters
     ----------
     cluster : Cluster
-        Its nodes must have a verb ``lookup(key)``.
+        Its nodes must have a method ``lookup(key)``.
     keys : iterable of int, optional
         What to look up, one lookup a key; random keys if not given.
     lookups : int
         How many random keys, each from a random alive node.
     k : int, optional
-        How many nodes a lookup must return; what the nodes say if not given.
+        How many nodes a lookup must return; by default the nodes' own k.
     seed : int
-        Chooses keys and asking nodes; the same for the same seed.
+        Seeds the choice of keys and querying nodes.
 
     Returns
     -------
@@ -99,8 +99,8 @@ def k_closest(
 
     Notes
     -----
-    The asking node is not expected in its own result. Nodes that die or join while
-    the oracle runs show up as errors: examine an overlay at rest.
+    The querying node is not expected in its own result. Nodes that die or join while
+    the oracle runs show up as errors: check an overlay without churn.
     """
     alive = [(i, n) for i, n in enumerate(cluster.snapshot().nodes) if n.is_alive]
     ids = [node.id for _, node in alive]
@@ -135,11 +135,12 @@ def closest(ids: Iterable[int], key: int, k: int) -> list[int]:
 
 
 def buckets(cluster: Watched, k: int | None = None) -> Verdict:
-    """Examine the rules of Kademlia's buckets at every alive node.
+    """Check the invariants of Kademlia's routing table at every live node.
 
-    The ranges must partition the id space, and only the range around the node's own
-    id may have been split. A bucket holds at most k contacts, each within its range
-    and none twice, and never the node itself; spares likewise, apart from contacts.
+    The ranges must partition the id space, and only the range around the node's own id
+    may have been split. A bucket holds at most k contacts, each within its range and
+    none twice, and never the node itself; the same holds for its replacements, which
+    must not also be contacts.
     """
     nodes = cluster.snapshot(details=True).alive
     found = {node.name: broken_rule(node, k) for node in nodes}
@@ -149,7 +150,7 @@ def buckets(cluster: Watched, k: int | None = None) -> Verdict:
 def table_size(
     cluster: Watched, k: int | None = None, tolerance: float = 0.15
 ) -> Verdict:
-    """Examine whether nodes know as many alive nodes as ideal tables would.
+    """Check that routing tables hold as many live nodes as ideal ones would.
 
     Parameters
     ----------
@@ -158,8 +159,8 @@ def table_size(
 
     Notes
     -----
-    The ideal mean is counted for these very ids; for many nodes it is about
-    ``k * (log2(N / k) + 0.9)``, which the sentence gives beside it.
+    The ideal mean is counted for the actual ids; for many nodes it is about ``k *
+    (log2(N / k) + 0.9)``, which the verdict also reports.
     """
     snapshot = cluster.snapshot()
     nodes = snapshot.alive
@@ -184,7 +185,7 @@ def table_size(
 
 
 def holders(cluster: Watched, key: int | bytes | str, k: int | None = None) -> Verdict:
-    """Examine whether the k alive nodes closest to a key hold its value or peers.
+    """Check whether the k alive nodes closest to a key hold its value or peers.
 
     Parameters
     ----------
@@ -195,7 +196,7 @@ def holders(cluster: Watched, key: int | bytes | str, k: int | None = None) -> V
     -------
     Verdict
         Its evidence has `holders`, `missing` and `extra`, as lists of names, nearest
-        first. Extra holders make no verdict false: a value may be kept beyond need.
+        first. Extra holders do not fail the check.
     """
     number = int(Id.parse(key))
     nodes = cluster.snapshot(details=True).alive
@@ -216,9 +217,9 @@ def holders(cluster: Watched, key: int | bytes | str, k: int | None = None) -> V
 
 
 def converged(cluster: Watched, k: int | None = None) -> Verdict:
-    """Examine whether every alive node knows enough for exact lookups.
+    """Check that every live node knows enough contacts for exact lookups.
 
-    For overlays without XOR buckets: whether all alive nodes hang together.
+    For overlays without XOR buckets, check that the live nodes are connected.
     """
     snapshot = cluster.snapshot()
     nodes = snapshot.alive
@@ -229,7 +230,7 @@ def converged(cluster: Watched, k: int | None = None) -> Verdict:
 
 
 def connected(cluster: Watched) -> Verdict:
-    """Examine whether all alive nodes hang together, in whichever direction."""
+    """Check that the live nodes form one connected graph, ignoring link direction."""
     nodes = cluster.snapshot().alive
     return _by_node("all nodes hang together", nodes, rule.islands(nodes))
 
@@ -313,11 +314,11 @@ def _digest(name: str) -> int:
 
 
 def broken_rule(node: NodeSnapshot, k: int | None = None) -> str:
-    """Return a sentence on the first rule that a node's buckets break; "" if none.
+    """Return a message on the first invariant that a node's buckets break, or "".
 
-    `node`: with details: ``buckets`` in any order, each with `low`, `high` (not
-    included), `contacts` and `replacements` (ids), and ``k`` and ``id_bits``. `k`:
-    contacts a bucket may hold; the node's own k if not given.
+    `node` must have details: ``k``, ``id_bits``, and ``buckets`` in any order, each
+    with `low`, `high` (exclusive), `contacts` and `replacements` (ids). `k` is the
+    bucket capacity, by default the node's own.
     """
     details = node.details or {}
     if "buckets" not in details:
@@ -331,12 +332,12 @@ def broken_rule(node: NodeSnapshot, k: int | None = None) -> str:
 
 
 def ideal_size(ids: Sequence[int], own: int, k: int) -> int:
-    """Return how many contacts a full table of `own` has among these sorted ids."""
+    """Return the size of a full routing table of `own` among these sorted ids."""
     return sum(min(k, high - low) for _, low, high in branches(ids, own))
 
 
 def ideal_size_formula(nodes: int, k: int) -> float:
-    """Return the mean size of full tables for many nodes with even ids.
+    """Return the mean size of a full routing table, for many uniformly random ids.
 
     Examples
     --------

@@ -1,6 +1,6 @@
-"""The protocols, each a listing to be read beside its paper.
+"""The protocols, each written to be read beside its paper.
 
-A folder is imported on first use, so running Kademlia loads only Kademlia.
+Each is imported on first use, so running Kademlia loads only Kademlia.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Floor 3+: what a node on sockets needs of its machine: files, and local HTTP."""
+"""Local services for nodes on real sockets: files and HTTP servers."""

@@ -1,4 +1,4 @@
-"""Floor 3: virtual time, where the same seed gives the same run to the byte."""
+"""Deterministic simulation in virtual time: one seed gives one run, byte for byte."""
 
 from p2pkit.sim.simulation import (
     Scheduler,

@@ -1,7 +1,7 @@
-"""Floor 6: pictures. They are drawn from graphs and events, and ask no node anything.
+"""Visualization: the live view, recordings, plots and diagrams.
 
-Loaded when asked for: pyvis, matplotlib and the page server are not needed by whoever
-runs a cluster without looking at it.
+Modules load on first use, so a cluster runs without pyvis, matplotlib or the page
+server.
 """
 
 from __future__ import annotations

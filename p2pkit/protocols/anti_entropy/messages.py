@@ -102,27 +102,26 @@ def paged(items: Iterable[Item]) -> Iterator[tuple[Item, ...]]:
 
 
 class AntiEntropyConfig(RoundsConfig, frozen=True, kw_only=True):
-    """Which way data goes, and which of two versions stands.
+    """Settings of anti-entropy: the direction of exchange, and conflict resolution.
 
     Parameters
     ----------
     mode : {"push", "pull", "push-pull"}
-        What whoever calls does about a difference: it gives, takes, or both.
+        Whether the initiator sends the differences, fetches them, or both.
     merge : {"last-writer", "versions"}
-        Of two versions the one written later stands; or both do, if neither writer
-        knew of the other's.
+        Keep the later of two versions, or keep both if they are concurrent.
     max_keys : int
-        Keys held at most, deleted ones too.
+        Maximum keys stored, including deleted ones.
     max_siblings : int
-        Versions of one key that stand side by side; beyond, those with the smallest
-        clocks go, the same ones at every node.
+        Maximum concurrent versions of a key; every node drops the same ones, those with
+        the smallest clocks.
     max_skew_s : float
-        How far in the future a writer's clock may be; beyond, its version is refused,
-        or it would stand for ever.
+        How far ahead a writer's clock may be. A later version is rejected, since it
+        would win forever.
     max_calls : int
-        Calls answered in a round.
+        Maximum exchanges answered per round.
     max_pages : int
-        Pages of digests in one answer; the rest has its turn in later rounds.
+        Maximum digest pages per response; the rest follow in later rounds.
     """
 
     mode: Literal["push", "pull", "push-pull"] = "push-pull"

@@ -56,7 +56,7 @@ class AntiEntropy(Rounds):
         self._write(key, value)
 
     def delete(self, key: bytes) -> None:
-        """Delete a key; all must hear of it, so the key itself is kept."""
+        """Delete a key, keeping a tombstone so that the deletion reaches all nodes."""
         self._write(key, None)
 
     def get(self, key: bytes) -> tuple[bytes, ...]:

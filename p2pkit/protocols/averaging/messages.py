@@ -44,20 +44,20 @@ MOST = 1e100
 
 
 class PairwiseConfig(RoundsConfig, frozen=True, kw_only=True):
-    """How pairs come about.
+    """Settings of pairwise averaging.
 
     Parameters
     ----------
     pairing : {"sequential", "random", "matching"}
-        Who meets whom: each node calls one random peer a round; calls come at random
-        moments, so that some nodes call twice and others not at all; or all nodes
-        meet in pairs, which takes a view of everybody.
+        Each node calls one random peer per round; or calls happen at random times, so
+        some nodes call twice and others never; or all nodes are paired, which requires
+        a full view.
     stagger : float
-        As everywhere; 1 here, so that calls of a round come one after the other. A
-        matching begins at all nodes at once, whatever this says.
+        Defaults to 1 here, so that the calls of a round happen one after another. A
+        matching always starts at all nodes at once.
     resends : int
-        How often, once a round, an offer is made again that was not settled; without
-        it a lost answer changes the mean of all.
+        How often an unsettled offer is repeated, once per round; without this, a lost
+        response changes the global mean.
     """
 
     pairing: Literal["sequential", "random", "matching"] = "sequential"

@@ -64,7 +64,7 @@ class BitTorrentConfig(Settings, frozen=True, kw_only=True):
     version: Version = "v1"
 
     def fitted(self, *, links: int, one_host: bool) -> Self:
-        """Return settings that keep a given topology, and have room for its links."""
+        """Return settings that keep a given topology and allow for all its links."""
         most = max(self.max_peers, min(links, MOST_PEERS))
         return self.of(self, grow=self.grow and not links, max_peers=most)
 

@@ -64,20 +64,20 @@ MAX_IN_MEMORY_BYTES = 1 << 28
 
 
 class BitTorrent(Protocol):
-    """One peer: it seeds, or gets and seeds.
+    """A BitTorrent peer: a seeder, or a leecher that becomes one.
 
     Attributes
     ----------
     peers : dict of Address to Neighbor
-        Whom we are linked to, by stream.
+        The connected peers.
     known : dict of Address to None
-        Where peers listen, as far as we have heard.
+        The listening addresses of known peers.
     exchange : Exchange or None
-        What we have, get and give, once we know what the torrent is about.
+        The state of pieces, downloads and uploads, once the metadata is known.
     learned, complete : Operation
-        End when we know what it is about, and when all of it is here.
+        Complete when the metadata is known, and when the download is finished.
     on_dht_node : callable
-        Called with where a neighbor's node of the DHT is.
+        Called with the address of a neighbor's DHT node.
     """
 
     codec: ClassVar[m.PeerCodec] = m.PeerCodec()
@@ -241,7 +241,7 @@ class BitTorrent(Protocol):
     # --- Streams: who is called, let in, and left.
 
     def on_connected(self, stream: Address) -> None:
-        """Hear of a stream; who has opened it speaks first."""
+        """Handle a new connection; its initiator sends the first handshake."""
         if self.metadata is None:
             self.ctx.close(stream)
             return
@@ -255,7 +255,7 @@ class BitTorrent(Protocol):
             self.ctx.close(next(iter(self._strangers)))
 
     def on_closed(self, stream: Address) -> None:
-        """Hear that a stream is gone, or never came to be."""
+        """Handle a connection that closed or failed to open."""
         was_there = self._strangers.pop(stream, None) is not None
         if stream in self._calling:
             self._calling.discard(stream)
@@ -533,7 +533,7 @@ class BitTorrent(Protocol):
     # --- What drivers ask.
 
     def neighbors(self) -> Iterator[Edge]:
-        """Yield whom we are linked to, and whether we give to them."""
+        """Yield the connected peers, and whether we upload to them."""
         for peer in self.peers.values():
             number = int.from_bytes(peer.peer_id, "big")
             kind = "choked" if peer.am_choking else "unchoked"

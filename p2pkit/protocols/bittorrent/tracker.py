@@ -125,7 +125,7 @@ class Tracker(Protocol):
         self._secret = ctx.rng.randbytes(16)
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[Any]:
-        """Say where it is; a tracker needs nobody."""
+        """Report the tracker's address; a tracker needs no contacts."""
         where = format_address(self.ctx.me.address)
         self.ctx.emit(Tracking(f"http://{where}/announce", f"udp://{where}"))
         return super().bootstrap(contacts)
@@ -180,7 +180,7 @@ class Tracker(Protocol):
     # --- Over UDP.
 
     def receive(self, sender: Address, message: Any) -> None:
-        """Answer a datagram, if its sender has shown that it hears there."""
+        """Answer a datagram, if its sender has proved that it owns its address."""
         now = int(self.ctx.now() // udp.CONNECTION_S)
         if isinstance(message, udp.Connect):
             connection = self._connection(sender, now)

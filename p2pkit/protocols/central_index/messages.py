@@ -27,27 +27,27 @@ Seconds = Annotated[float, Meta(gt=0)]
 
 
 class CentralIndexConfig(Settings, frozen=True, kw_only=True):
-    """What can be set; the same for the index and for its peers.
+    """Settings of the index server and its peers.
 
     Parameters
     ----------
     role : str
-        ``index``, ``peer``, or ``auto``: who knows nobody else is the index.
+        ``index``, ``peer``, or ``auto``: a node without contacts becomes the index.
     max_peers : int
-        Peers that an index registers; one more is refused.
+        Maximum peers that the index registers.
     max_files : int
-        Files of one peer that it lists; what is more is refused and counted.
+        Maximum files listed per peer; more are rejected and counted.
     max_hits : int
         Sources named in one answer (100 in Napster's clients).
     keep_alive_s : float
-        How long a stream may be silent before the index asks for a sign of life; after
-        twice that the peer and its files are taken off the list.
+        Idle time before the index pings a peer; after twice that, the peer and its
+        files are removed.
     search_s : float
         How long a peer waits for an answer of the index, or for a file.
     retry_s : float
-        Time between two tries to reach an index that is gone, give or take half.
+        Time between attempts to reconnect to the index, with 50 % jitter.
     link_kbit : int
-        What a peer says of its line.
+        The link speed that a peer advertises.
     """
 
     role: Literal["auto", "index", "peer"] = "auto"

@@ -96,7 +96,7 @@ class CentralIndex(Protocol):
         return operation
 
     def share(self, name: str, data: bytes = b"") -> None:
-        """Share a file, and tell the index of it.
+        """Share a file and register it with the index.
 
         Raises
         ------
@@ -155,7 +155,7 @@ class CentralIndex(Protocol):
     # --- What drivers call, and who in the node does it.
 
     def on_connected(self, stream: Address) -> None:
-        """Hear of a stream that one of us opened."""
+        """Handle a new incoming or outgoing connection."""
         if stream in self.downloads.by_peer:
             self.downloads.on_connected(self.downloads.by_peer[stream])
         elif stream == self.membership.trying:
@@ -168,7 +168,7 @@ class CentralIndex(Protocol):
             self.guests[stream] = self.ctx.after(limit_s, close)
 
     def on_closed(self, stream: Address) -> None:
-        """Hear that a stream is gone, or never came to be."""
+        """Handle a connection that closed or failed to open."""
         if stream in self.guests:
             self.guests.pop(stream).cancel()
         elif stream in self.downloads.by_peer:
@@ -219,7 +219,7 @@ class CentralIndex(Protocol):
             self.index.stop()
 
     def save(self) -> bytes:
-        """Return the role and whom we know, for a restart."""
+        """Return the role and the known addresses, for a restart."""
         role = "peer" if self.index is None else "index"
         known = map(format_address, self.membership.known)
         return "\n".join([role, *known]).encode()

@@ -110,7 +110,7 @@ class Chord(RingNode):
         return operation
 
     def get(self, key: Id) -> Operation[bytes | None]:
-        """Find the value stored under `key`; None if nobody has it."""
+        """Find the value stored under `key`; None if no node has it."""
         operation: Operation[bytes | None] = self._begin("get", self.ring.key_of(key))
         self.values.get(operation.target, operation)
         return operation
@@ -143,7 +143,7 @@ class Chord(RingNode):
         return self._each("check_predecessor", check_predecessor)
 
     def ping(self, address: Address) -> Operation[Id]:
-        """Ask whoever is at `address` for its id."""
+        """Ask the node at `address` for its id."""
         operation: Operation[Id] = self._begin("ping")
         where = format_address(address)
         error = PeerUnreachable(f"{where} does not answer: check that a node is there")
@@ -188,9 +188,9 @@ class Chord(RingNode):
         raise RemoteProtocolError(reason)
 
     def save(self) -> bytes:
-        """Return what a restart needs: whom we know, and the values that we hold.
+        """Return the state for a restart: known peers and stored values.
 
-        Peers are kept as addresses to join through, for the ring will have changed.
+        Peers are kept as addresses to join through, because the ring will have changed.
         """
         known = {edge.to.address: None for edge in self.neighbors()}
         known.pop(self.ctx.me.address, None)

@@ -125,7 +125,7 @@ class NaiveChord(RingNode):
             self._find_successor(self.fingers.start(index), found)
 
     def receive(self, sender: Address, message: m.Request | m.Reply) -> None:
-        """Handle one message; whoever sends it is believed."""
+        """Handle one message, trusting any sender."""
         if isinstance(message, m.Reply):
             self.peers.on_reply(sender, message)
             return

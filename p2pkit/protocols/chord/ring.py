@@ -33,15 +33,15 @@ Seconds = Annotated[float, Meta(gt=0.0)]
 
 
 class ChordConfig(Settings, frozen=True, kw_only=True):
-    """What can be set about a node; all nodes of a ring share the first four.
+    """Settings of a Chord node; all nodes of a ring must agree on the first four.
 
     Parameters
     ----------
     id_bits : int
         Width of ids and keys, 3 to 160 (paper: 160, of SHA-1); few for teaching.
     hashed_ids : bool
-        Whether an id is the hash of its node's address, which peers then check. If
-        not, ids are chosen by chance or by hand, and anybody may claim any.
+        Whether an id is the hash of the node's address, which peers then verify.
+        Otherwise ids are random or chosen, and a node can claim any id.
     virtual_nodes : int
         Positions of each node on the ring, 1 to 64 (paper 6.2: O(log N) even out
         the load).
@@ -49,27 +49,27 @@ class ChordConfig(Settings, frozen=True, kw_only=True):
         Length r of the successor list (paper 5.3: about 2 log2 N), at most 20 so
         that a list fits a datagram. Rings are safe from r + 1 members on [1]_.
     replicas : int
-        Nodes that hold a datum: its owner and the next ones of the list, at most
-        ``successors + 1``. What is more than the list gives is left out.
+        Nodes that store a value: its owner and the following successors, at most
+        ``successors + 1``; a higher number is capped.
     lookup : {"iterative", "recursive"}
-        Whether the asker does every step itself, or peers pass the question on.
+        Whether the originator queries each hop itself, or peers forward the query.
     alternatives : int
-        Contacts before a key that an answer names in case the nearest is dead, 1 to
-        10.
+        Contacts preceding the key that a response lists, in case the closest is dead; 1
+        to 10.
     resend_s, timeout_s : float
         A request is sent again every `resend_s`, which lets a lookup try another
         peer, and has failed after `timeout_s`.
     stabilize_s, fix_fingers_s, replicate_s : float
-        Mean time between two rounds of stabilizing (paper 6.4: 30 s), two fingers
-        looked up, and two looks at who holds our data. Each wait is drawn from half
-        to one and a half of it, so that nodes do not act in step (6.4: 15 to 45 s).
+        Mean interval between stabilization rounds (paper 6.4: 30 s), finger lookups,
+        and replica checks. Each wait is drawn from 0.5 to 1.5 times this, so that nodes
+        do not synchronize (6.4: 15 to 45 s).
     seek_s : float
-        Mean time between two looks for members that were lost sight of, so that rings
-        parted by the network become one again; ours.
+        Mean interval between probes of lost members, which merge rings after a
+        partition; not in the paper.
     max_keys : int
-        Values that one position keeps for others; more are refused.
+        Maximum values that one position stores for others.
     max_checks : int
-        Strangers that are being asked whether they are there, at a time.
+        Maximum concurrent liveness checks of unknown nodes.
 
     References
     ----------

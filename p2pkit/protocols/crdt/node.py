@@ -63,7 +63,7 @@ class Crdt(Protocol):
         self._change(name, self._find(t.PNCounter, name).increment(self.writer, by))
 
     def count(self, name: bytes) -> int:
-        """Return a counter, as far as this node has heard."""
+        """Return a counter's value at this replica."""
         return self._find(t.PNCounter, name).value()
 
     def add(self, name: bytes, element: bytes) -> None:
@@ -88,7 +88,7 @@ class Crdt(Protocol):
         self._change(name, register.write(self.writer, value, time_us))
 
     def read(self, name: bytes) -> bytes | None:
-        """Return a register; None if this node has heard of no write."""
+        """Return a register's value; None if no write has reached this replica."""
         return self._find(t.LWWRegister, name).value()
 
     def sync(self) -> Operation[None]:

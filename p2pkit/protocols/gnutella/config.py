@@ -14,49 +14,49 @@ Places = Annotated[int, Meta(ge=1, le=65_536)]
 
 
 class GnutellaConfig(Settings, frozen=True, kw_only=True):
-    """What can be set about a servent.
+    """Settings of a Gnutella node (a servent).
 
     Parameters
     ----------
     degree : int
-        Links it opens by itself, if it has fewer.
+        Number of links that the node maintains by opening connections.
     max_links : int
-        Links it has at most; who comes later is sent elsewhere.
+        Maximum links; further peers are redirected.
     max_per_host : int
-        Streams taken from one host at most. Real servents take one, and then nodes
-        need addresses of their own; with fewer than `max_links`, one host cannot
-        have all of them.
+        Maximum connections from one IP address. Real servents allow one, which requires
+        an address per node. Below `max_links`, one host cannot take all links.
     grow : bool
-        Whether it looks for links by itself, among those its peers name. If not, it
-        keeps to the links it was told of, as it does where a cluster has a topology.
+        Whether to open links to addresses learned from peers. Otherwise the node keeps
+        its initial links, as in a cluster with a topology.
     ttl, max_ttl : int
-        How far a question of its own goes, and the most that TTL and hops of any may
-        add up to: 7 on the network of 2001. More, up to 255, is for experiments.
+        The TTL of the node's own queries, and the maximum TTL plus hops of any query: 7
+        in the network of 2001. Up to 255 is allowed for experiments.
     handshake_s : float
-        How long a handshake may take.
+        Handshake timeout.
     http_s : float
-        How long a stream for files may be idle.
+        Idle timeout of a file transfer.
     search_s : float
         How long a search waits for hits.
     check_s : float
-        How long a walker waits for word from home, before it asks again or ends.
+        How long a walker waits for the originator's response before it retries or
+        stops.
     upkeep_s : float
-        Time between two looks at the links.
+        Interval between link maintenance rounds.
     silence_s : float
-        How long a peer may say nothing; at half of it, it is asked for a sign of life.
+        Idle timeout of a link; the peer is pinged after half of it.
     max_offenses : int
-        Messages of one link that break a rule, before it is closed.
+        Protocol violations tolerated on a link before it is closed.
     max_uploads : int
-        Streams that ask for files at a time; others are asked to come again.
+        Maximum concurrent uploads; further requests are asked to retry.
     one_hop : bool
-        Whether neighbors tell each other what they share, and answer for each other.
+        One-hop replication: neighbors exchange file lists and answer for each other.
     max_routes : int
-        Questions whose way back is remembered; beyond, the oldest is forgotten, and
-        is news again.
+        Maximum queries whose reverse path is remembered. The oldest is evicted, and
+        then no longer recognized as a duplicate.
     max_hits : int
         Files named in one answer; 200 of the longest names still fit a message.
     speed_kbit : int
-        What it says of its line.
+        The link speed that the node advertises.
     """
 
     degree: Annotated[int, Meta(ge=1, le=1024)] = 4
@@ -93,33 +93,34 @@ ROLES: tuple[Role, ...] = get_args(Role)
 
 
 class SupernodesConfig(GnutellaConfig, frozen=True, kw_only=True):
-    """What can be set about a servent that is an ultrapeer or a leaf.
+    """Settings of a servent that is an ultrapeer or a leaf.
 
     Parameters
     ----------
     role : str
-        ``ultrapeer`` or ``leaf`` for good; ``bootstrap`` for a servent that takes no
-        links and names ultrapeers to whoever comes; ``auto`` to be elected.
+        A fixed ``ultrapeer`` or ``leaf``; ``bootstrap``, which accepts no links and
+        refers peers to ultrapeers; or ``auto``, for election.
     degree : int
         Links to other ultrapeers that an ultrapeer opens, if it has fewer.
     ttl : int
-        How far a question goes: 4 reach far, for an ultrapeer has many links.
+        The TTL of queries; 4 reaches far, because ultrapeers have many links.
     max_leaves : int
         Leaves that an ultrapeer takes (32 to 75 in servents of 2003).
     ultrapeers_per_leaf : int
-        Ultrapeers that a leaf is linked to: one may die, and it is still found.
+        Ultrapeers that a leaf connects to, so that it survives the failure of one.
     needed_at : float
-        Share of an ultrapeer's places for leaves that are taken when it says that more
-        ultrapeers are needed; 0 to 1.
+        Fraction of an ultrapeer's leaf slots in use at which it asks for more
+        ultrapeers; 0 to 1.
     min_speed_kbit : int
-        The line that an ultrapeer must have.
+        Minimum link speed of an ultrapeer.
     min_uptime_s : float
-        How long a servent must have been here before it may be an ultrapeer (an hour
-        in real ones). Who founds a network need not wait.
+        Minimum uptime of an ultrapeer (an hour in real servents). The first node of a
+        network is exempt.
     speeds_kbit : tuple of int
-        What lines there are: each servent draws its own. None for `speed_kbit`.
+        Link speeds from which each servent draws its own. If empty, `speed_kbit`
+        applies.
     table_s : float
-        How long a change of the table waits for the next, before peers are told.
+        How long changes to the query routing table are batched before they are sent.
     """
 
     role: Role = "auto"

@@ -45,7 +45,7 @@ from p2pkit.protocols.gnutella.wire import (
 
 
 class Gnutella(Protocol):
-    """One servent, with its verbs."""
+    """A Gnutella node (servent), which shares files and searches for them."""
 
     codec: ClassVar[GnutellaCodec] = GnutellaCodec()
     framing: ClassVar[GnutellaFraming] = GnutellaFraming()
@@ -150,7 +150,7 @@ class Gnutella(Protocol):
             yield Edge(link.role, Contact(number, link.peer))
 
     def inspect(self) -> dict[str, Any]:
-        """Return what it shares, whom it knows, and how many questions came twice."""
+        """Return the shared files, known peers and number of duplicate queries."""
         return {
             "role": "peer",
             "files": [one.name for one in self.library.files.values()],
@@ -246,7 +246,7 @@ class Gnutella(Protocol):
         self.growth.on_down(link)
 
     def on_http(self, stream: Address, text: Text) -> None:
-        """Hear the first line of a stream that is no link."""
+        """Handle the first line of a connection that is not an overlay link."""
         if not text.line.startswith("GIV "):
             self.uploads.take(stream)
             self.uploads.on_text(stream, text)

@@ -192,10 +192,10 @@ class Flooding:
 
 
 class HyParView(Protocol):
-    """One node: a membership, and broadcast by flooding on top of it.
+    """A HyParView node: partial-view membership, with broadcast by flooding.
 
-    A subclass may name another `Spreading`: what gets the messages beside those of the
-    membership, from neighbors alone, and hears of neighbors that come and go.
+    A subclass may replace `Spreading`, which receives the neighbors' non-membership
+    messages and is notified when neighbors come and go.
     """
 
     codec: ClassVar[MsgpackCodec] = codec_with(Flooded)
@@ -274,7 +274,7 @@ class HyParView(Protocol):
         self.healing.call()
 
     def neighbors(self) -> Iterator[Edge]:
-        """Yield the peers of both views, which addresses tell apart, and no ids."""
+        """Yield the peers of both views, identified by address rather than id."""
         views = (("active", self.views.active), ("passive", self.views.passive))
         for kind, view in views:
             for peer in view:
@@ -304,7 +304,7 @@ class HyParView(Protocol):
             raise LocalProtocolError(reason) from error
 
     def stop(self) -> None:
-        """Tell the neighbors, close every link and cancel the timers."""
+        """Notify the neighbors, close every link and cancel the timers."""
         for part in (self.joining, self.shuffling, self.repair, self.spreading):
             part.stop()
         self.links.stop()

@@ -79,7 +79,7 @@ class Cid(msgspec.Struct, frozen=True, gc=False):
         return cls(version, codec, SHA2_256, hashlib.sha256(block).digest())
 
     def names(self, block: bytes) -> bool:
-        """Tell whether these are the bytes that this CID stands for."""
+        """Return whether these bytes match this CID."""
         return self.hasher()(block) == self.digest
 
     def hasher(self) -> Callable[[bytes], bytes]:

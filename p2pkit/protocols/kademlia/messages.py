@@ -43,65 +43,66 @@ Seconds = Annotated[float, Meta(gt=0.0)]
 
 
 class KademliaConfig(Settings, frozen=True, kw_only=True):
-    """What can be set about a node; the defaults are those of the Mainline DHT.
+    """Settings of a Kademlia node; the defaults are those of the Mainline DHT.
 
     Parameters
     ----------
     k : int
-        Replication factor and bucket size: 8 in BEP 5, 20 in the paper; at most 100,
-        so that k contacts fit one datagram.
+        Replication factor and bucket size: 8 in BEP 5, 20 in the paper; at most 100, so
+        that k contacts fit one datagram.
     alpha, refresh_alpha : int
         Requests in flight for one lookup (paper 2.3: 3), and for one that only
-        refreshes a bucket: nobody waits for it, and one at a time wastes none.
+        refreshes a bucket: no caller waits for it, and one at a time wastes no request.
     resend_s, timeout_s : float
-        A request is sent again every `resend_s`, which also frees its slot in a
-        lookup, and has failed after `timeout_s`. Ten sends make a false failure at
-        30 % loss each way rarer than 2 in 1000 (0.51 ** 10).
+        A request is sent again every `resend_s`, which also frees its slot in a lookup,
+        and has failed after `timeout_s`. Ten sends make a false failure at 30 % loss
+        each way rarer than 2 in 1000 (0.51 ** 10).
     max_misses : int
-        Failed requests in a row until a contact goes even without a successor
-        (paper 4.1: 5).
+        Consecutive failed requests after which a contact is evicted even without a
+        replacement (paper 4.1: 5).
     questionable_s, refresh_s : float
-        Silence until a contact is checked before it may be replaced, and time until
-        a bucket nobody touched is refreshed (BEP 5: 15 minutes both).
+        Idle time after which a contact is checked for replacement, and after which a
+        bucket is refreshed (BEP 5: 15 minutes each).
     look_around_s : float
-        Time between refreshes of buckets with room after a node joined; doubles up
-        to `refresh_s` while nothing new is found. Longer in large clusters: `scaled`.
+        Time between refreshes of buckets that are not full after a node joined; doubles
+        up to `refresh_s` while nothing new is found. Longer in large clusters:
+        `scaled`.
     token_s : float
         Age at which a write token's secret is replaced; the one before still counts
         (BEP 5: 5 minutes, so tokens live up to 10).
     peer_expire_s, item_expire_s : float
         How long an announced peer and a stored item are kept (BEP 44: 2 hours).
     republish_s, replicate_s : float
-        How often a publisher puts its item again, and a holder looks whether the k
-        closest still hold it (BEP 44 and paper 2.5: hourly).
+        How often a publisher stores its item again, and how often a holder checks that
+        the k closest nodes have it (BEP 44 and paper 2.5: hourly).
     max_checks, check_sends : int
-        Strangers being pinged at a time, and pings to each: a forged query must not
-        make us send much to its victim.
+        Maximum unknown nodes being pinged at once, and pings to each, so that a spoofed
+        query causes little traffic to its victim.
     max_keys, max_peers, max_samples : int
         Bounds on infohashes or items kept, on peers of one infohash, and on the
         infohashes in one sample (20 bytes each; a reply stays under 1200 bytes).
     sample_s : float
         Seconds for which a sample stays valid (BEP 51: at most 6 hours).
     read_only : bool
-        Ask but do not answer, and say so (BEP 43).
+        Send queries but answer none, and advertise that (BEP 43).
     bep42 : bool or "enforce"
-        Take an id made of our address, and admit only peers whose id fits theirs
-        (BEP 42). Local addresses are exempt, so on loopback it changes nothing;
-        ``"enforce"`` exempts nobody, which wants an address for each node.
+        Derive the id from the IP address, and admit only peers that do so (BEP 42).
+        Local addresses are exempt, so this has no effect on loopback; ``"enforce"``
+        exempts no address, and needs one address per node.
     max_per_net : int
-        Contacts of one /24 in the table, and in the k nearest of a lookup; 0 is no
-        bound, as in BEP 5. Wants an address for each node.
+        Maximum contacts from one /24 in the routing table, and among a lookup's k
+        closest; 0 means no limit, as in BEP 5. Needs one address per node.
     paths : int
         Disjoint paths of a lookup (S/Kademlia 4.3: d); 1 is a lookup as in BEP 5.
     check_tokens : bool
-        Whether storing wants the token that a get was answered with (BEP 5).
+        Whether a store must carry the write token from an earlier response (BEP 5).
     max_reply_factor : float
-        How many times as long as the query a reply may be to an address that has
-        not proved itself; 0 is no bound, as in BEP 5.
+        Maximum ratio of response to query size for an unverified address; 0 means no
+        limit, as in BEP 5.
     quick_join : bool
-        Join with one contact in each bucket, and fill them later. That takes far
-        fewer messages; until then lookups are longer, and bear fewer failures.
-        On in very large clusters: `scaled`.
+        Join with one contact in each bucket, and fill them later. That takes far fewer
+        messages; until then lookups are longer, and tolerate fewer failures. On in very
+        large clusters: `scaled`.
     """
 
     k: Annotated[int, Meta(ge=1, le=100)] = 8

@@ -118,7 +118,7 @@ class Kademlia(Protocol):
         return self._publish("put", Item(encode_value(value)))
 
     def get(self, key: Id) -> Operation[Any]:
-        """Find the value stored under `key`; None if nobody has it."""
+        """Find the value stored under `key`; None if no node has it."""
         operation = self._begin("get", key_of(key))
 
         def end(item: Item | None, steps: Steps) -> None:
@@ -140,9 +140,9 @@ class Kademlia(Protocol):
         value : bytes
             As for `put`.
         salt : bytes
-            Tells apart several values under one key; at most 64 bytes.
+            Distinguishes several values under one key; at most 64 bytes.
         seq : int, optional
-            Its number, higher than the one before; found by a get if left out.
+            The sequence number, higher than the previous one. Default: found by a get.
         """
         if seq is not None:
             return self._publish("put_mutable", signed_item(secret, value, seq, salt))
@@ -198,7 +198,7 @@ class Kademlia(Protocol):
         return operation
 
     def ping(self, address: Address) -> Operation[Id]:
-        """Ask whoever is at `address` for its id."""
+        """Ask the node at `address` for its id."""
         operation: Operation[Id] = self._begin("ping")
         reason = (
             f"{format_address(address)} does not answer: check that a node is there"

@@ -67,7 +67,7 @@ class Gossipsub(PubSub):
         return super().bootstrap(contacts)
 
     def hear(self, sender: Address, message: Any) -> None:
-        """Handle one message of a neighbor; of the worst nothing is heard."""
+        """Handle a neighbor's message, unless its score is too low."""
         if self.score(sender) < self.config.weights.graylist_threshold:
             raise RemoteProtocolError("score too low")
         gossips = self.score(sender) >= self.config.weights.gossip_threshold

@@ -134,42 +134,43 @@ class Weights(Settings, frozen=True, kw_only=True):
 
 
 class GossipsubConfig(PubSubConfig, frozen=True, kw_only=True):
-    """The mesh; the defaults are those of the gossipsub specification.
+    """Settings of the mesh; the defaults are those of the gossipsub specification.
 
     Parameters
     ----------
     d, d_low, d_high, d_lazy : int
-        Mesh links wanted for a topic, below which links are added, above which they
-        are cut, and peers told of messages at least (6, 4, 12, 6).
+        The target mesh degree per topic, the bounds below which links are grafted and
+        above which they are pruned, and the minimum number of gossip targets (6, 4, 12,
+        6).
     d_score, d_out : int
-        When links are cut: how many of the best-scored stay (4), and how many that
-        we opened ourselves (2); both with scoring alone.
+        When pruning with scoring on, how many of the best-scored links (4) and of the
+        outbound links (2) are kept.
     heartbeat_s : float
-        Seconds between two rounds of upkeep (1).
+        Seconds between heartbeats (1).
     history, history_gossip : int
-        Rounds a message is kept to be asked for (5), and told of (3).
+        Heartbeats for which a message is cached (5), and announced (3).
     gossip_factor : float
-        Share of the other peers told of messages, if more than `d_lazy` (0.25).
+        Fraction of non-mesh peers that get gossip, if above `d_lazy` (0.25).
     fanout_s : float
         Seconds without a publication after which peers for a topic that we are not
         subscribed to are forgotten (60).
     backoff_s, unsubscribe_backoff_s : float
-        Seconds until a peer that cut a link is asked again (60; 10 if it left).
+        Seconds before grafting a peer again after a prune (60; 10 if it unsubscribed).
     flood_publish : bool
         Send what we publish to all peers of the topic (on in version 1.1; off here,
         where the mesh is what is shown).
     max_ihave, max_ihave_ids : int
-        Announcements of a peer heard in a round (10), and ids asked for (5000).
+        Announcements accepted from a peer per heartbeat (10), and ids requested (5000).
     max_resends : int
         How often a peer may ask for the same message (3).
     promise_s : float
         Seconds within which an announced message has to come when asked for (3).
     keep_bytes : int
-        Payloads kept to be asked for, in bytes altogether.
+        Maximum total size of the message cache.
     scoring : bool
-        Whether peers are judged by what they do, see ``score.py``.
+        Whether peer scoring is on, see ``score.py``.
     weights : Weights
-        What counts how much.
+        The weights of the score's terms.
     """
 
     d: Count = 6

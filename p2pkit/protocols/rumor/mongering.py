@@ -60,11 +60,11 @@ class Rumor(Rounds):
         return rumor
 
     def knows(self, rumor: bytes) -> bool:
-        """Tell whether this site has heard a rumor."""
+        """Return whether this node has received a rumor."""
         return rumor in self.memory
 
     def inspect(self) -> dict[str, Any]:
-        """Return how many rumors are known, and the ids of those still told."""
+        """Return the number of known rumors, and the ids of those being spread."""
         return {"known": len(self.memory), "hot": list(self.hot)}
 
     def save(self) -> bytes:

@@ -40,7 +40,7 @@ class NaiveGossip(FixedView):
         return rumor_id(body)
 
     def knows(self, rumor: bytes) -> bool:
-        """Tell whether this site has heard a rumor."""
+        """Return whether this node has received a rumor."""
         return rumor in self.memory
 
     def inspect(self) -> dict[str, Any]:

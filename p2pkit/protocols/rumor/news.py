@@ -124,37 +124,40 @@ Count = Annotated[int, Meta(ge=1)]
 
 
 class RumorConfig(RoundsConfig, frozen=True, kw_only=True):
-    """How a rumor spreads and ends; section numbers are those of Demers et al.
+    """Settings of rumor mongering; section numbers refer to Demers et al.
 
     Parameters
     ----------
     mode : {"push", "pull", "push-pull"}
-        Who calls whom: who has news tells a random peer, everybody asks one, or both
-        (1.4, "push vs. pull").
+        Nodes with a rumor send it to a random peer, all nodes poll a random peer, or
+        both (1.4, "push vs. pull").
     feedback : bool
-        Whether peers answer, and only those that already knew count against a rumor;
-        if not, each round of telling counts (1.4, "blind vs. feedback").
+        Whether peers respond, so that only those that already knew count against a
+        rumor; otherwise every round counts (1.4, "blind vs. feedback").
     forget : {"counter", "coin", "never"}
-        When a site loses interest: after `k` rounds that count, after each with odds
-        1/k, or not at all, the simple epidemic (1.3; 1.4, "counter vs. coin").
+        When a site loses interest: after `k` rounds that count, after each with
+        probability 1/k, or not at all, the simple epidemic (1.3; 1.4, "counter vs.
+        coin").
     k : int
-        The counter's limit, or the coin's odds; 1 to 5 in the tables.
+        The counter's limit, or the inverse of the coin's probability; 1 to 5 in the
+        tables.
     reset : bool
-        Whether a useful telling sets the counter back to 0. The paper's table 1 holds
-        with it, and not without.
+        Whether informing a new peer resets the counter. The paper's table 1 is
+        reproduced only with this on.
     synchronous : bool
-        Whether a site answers by what it knew when its round began, as if all calls
-        of a round were made at once. The tables hold with it; without, two tellers
-        who meet at one site in the same round are told so.
+        Whether a site responds from its state at the start of the round, as if all
+        calls were simultaneous; the tables assume this. Otherwise the second sender in
+        a round learns that the site already knew.
     fanout : int
         Peers called in a round; 1 in the paper.
     max_rounds : int
-        Rounds for which a site tells one rumor at most, whatever its peers say.
+        Maximum rounds for which a site spreads one rumor, regardless of feedback.
     max_hot, memory : int
-        Rumors told at a time and rumors remembered: beyond, the oldest goes. A rumor
-        that was forgotten while others still tell it is news again.
+        Maximum rumors being spread, and remembered; the oldest is evicted. An evicted
+        rumor that others still spread counts as new.
     max_asks : int
-        Questions answered in a round; in a thousand sites no one gets more than ten.
+        Maximum pull requests answered per round; among a thousand sites, none gets more
+        than ten.
     """
 
     mode: Literal["push", "pull", "push-pull"] = "push"

@@ -55,7 +55,7 @@ class Storage(members.Member):
         return self._begin("put", self._put(value))
 
     def get(self, key: Id) -> Operation[bytes | None]:
-        """Fetch a value; None if nobody has it. Fails if too little is in reach."""
+        """Fetch a value; None if no node has it. Fails if too few fragments remain."""
         if type(key) not in (int, Id) or not 0 <= key < 256**m.KEY_BYTES:
             reason = f"{brief(key)} is no key: give what put returned"
             raise LocalProtocolError(reason)

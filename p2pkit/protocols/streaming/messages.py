@@ -114,27 +114,27 @@ Way = Literal["mesh", "trees"]
 
 
 class StreamConfig(HyParViewConfig, frozen=True, kw_only=True):
-    """What can be set about a source or a viewer, beside its overlay.
+    """Settings of a source or viewer, in addition to those of its overlay.
 
     Parameters
     ----------
     way, stripes : {"mesh", "trees"}, int
-        How the show travels, and in how many trees. Viewers do as their source says.
+        The distribution strategy, and the number of trees. Viewers follow the source.
     copies : float
         To how many neighbors the source hands each chunk at first, on average.
     upload : float, optional
-        Bytes a second that the node sends at most; else 100 Mbit/s.
+        Maximum upload rate in bytes per second. Default: 100 Mbit/s.
     round_s : float
         Seconds between two buffer maps.
     patience_s : float
-        Seconds until a silent neighbor, or a chunk that was asked for, is given up.
+        Timeout for a silent neighbor or a requested chunk.
     buffer_s : float
         Seconds that a viewer waits before it plays its first segment.
     deadline_s : float
-        A segment is skipped when it has taken so much longer to come than it lasts.
+        A segment is skipped when its delivery takes this much longer than its duration.
     key : str
-        The source's key in hexadecimal. Without it a viewer follows the first source
-        it hears of, and another one only after that has fallen silent.
+        The source's key in hexadecimal. Without it a viewer follows the first source it
+        discovers, and another one only after that has fallen silent.
     """
 
     active: Annotated[int, Meta(ge=1, le=64)] = 8

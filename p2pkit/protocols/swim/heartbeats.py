@@ -48,7 +48,7 @@ class HeartbeatConfig(Settings, frozen=True, kw_only=True):
 
 
 class Heartbeats(Protocol):
-    """One member; `heard` is when each other was heard last."""
+    """A member that sends heartbeats to all; `heard` has each peer's latest time."""
 
     codec: ClassVar[MsgpackCodec] = MsgpackCodec(Heartbeat, max_bytes=65_000)
     topology = None  # it finds the others by itself
@@ -61,7 +61,7 @@ class Heartbeats(Protocol):
         self.timer: Timer | None = None
 
     def receive(self, sender: Address, message: Heartbeat) -> None:
-        """Note who is alive; tell a newcomer whom we know."""
+        """Record that the sender is alive; send the member list to a new member."""
         self._learn(message.known)
         is_new = sender not in self.ids
         self.heard[sender] = self.ctx.now()
@@ -80,17 +80,17 @@ class Heartbeats(Protocol):
         return _done("bootstrap", len(contacts))
 
     def maintain(self) -> Operation[int]:
-        """Tell everybody whom we know."""
+        """Send the member list to all members."""
         for address in self.heard:
             self._beat(address, (*self.heard,))
         return _done("maintain", len(self.heard))
 
     def neighbors(self) -> Iterator[Edge]:
-        """Yield the members that we hear."""
+        """Yield the members whose heartbeats arrive."""
         return (Edge("member", Contact(i, at)) for at, i in self.ids.items())
 
     def inspect(self) -> dict[str, Any]:
-        """Return when each member was heard last, in seconds of the run."""
+        """Return the time of each member's last heartbeat, in seconds of the run."""
         return {"heard": {format_address(at): s for at, s in self.heard.items()}}
 
     def stop(self) -> None:

@@ -156,39 +156,38 @@ Versions = Annotated[tuple[Byte, ...], Meta(min_length=6, max_length=6)]
 
 
 class SwimConfig(Settings, frozen=True, kw_only=True):
-    """What can be set about a node; the defaults are memberlist's for one site (LAN).
+    """Settings of a SWIM node; the defaults are memberlist's for a LAN.
 
     Parameters
     ----------
     name : str
-        What the node is called; its id in hexadecimal if empty, and no two nodes of a
-        cluster may have the same.
+        The node's name, unique in the cluster. Default: its id in hexadecimal.
     tags : tuple of pairs of str
-        What the node says about itself, as serf writes tags; at most 512 bytes.
+        The node's metadata, encoded as serf tags; at most 512 bytes.
     versions : tuple of int
-        Lowest, highest and spoken version: of memberlist, then of what runs above it.
-        Members take in whom all of them understand: serf has 2, 5 and 5 there, and
-        what is built on memberlist alone, such as alertmanager, 0, 0 and 0.
+        The minimum, maximum and current version of memberlist, then of the layer above
+        it. A member is admitted only if all are compatible. For the upper layer serf
+        has 2, 5, 5, and plain memberlist users such as alertmanager 0, 0, 0.
     probe_s, answer_s : float
         Protocol period, and how long a direct answer is waited for (LAN 1 s, 0.5 s).
     helpers : int
-        Members asked to ping for us when no answer came, the paper's k (LAN 3).
+        Members asked for an indirect probe, the paper's k (LAN 3).
     round_robin : bool
-        Probe members in turn, newly shuffled each time round (paper 4.3), and not
-        each at random (paper 3.1).
+        Probe members in turn, newly shuffled each time round (paper 4.3), and not each
+        at random (paper 3.1).
     suspicion : bool
         Suspect a member first (paper 4.2); without it a failed probe is a death.
     hearsay : bool
-        Believe at once who says that another is dead (paper 4.2). Without it that is
-        one more suspicion, so that no single datagram kills a member.
+        Accept another member's report of a death at once (paper 4.2). Otherwise it
+        counts as a suspicion, so that no single datagram can remove a member.
     suspicion_mult, suspicion_max_mult : int
-        Periods of the shortest suspicion for ten members, and how many times longer
-        the longest is (LAN 4 and 6).
+        Periods of the shortest suspicion for ten members, and how many times longer the
+        longest is (LAN 4 and 6).
     retransmit_mult : int
-        Copies of a claim that one node sends: this, times the number of digits of the
+        Retransmissions of an update per node: this, times the number of digits of the
         size of the cluster (LAN 4; the paper's lambda).
     gossip_s, gossip_nodes : float, int
-        How often claims are sent apart from probes, 0 for never as in the paper, and
+        How often updates are sent apart from probes, 0 for never as in the paper, and
         to how many members (LAN 0.2 s and 3).
     push_pull_s, stream_s : float
         How often whole tables are compared with one member, and how long a stream may
@@ -201,17 +200,18 @@ class SwimConfig(Settings, frozen=True, kw_only=True):
         How long the dead and those that left are remembered (serf: 24 h).
     local_health, confirmations, buddy : bool
         Lifeguard: probe slower while we are slow ourselves; suspect for longer until
-        others confirm; tell a suspect with the very ping.
+        others confirm; notify a suspect in the ping itself.
     health_max : int
-        Steps of slowness: with all of them a period lasts 8 times as long (memberlist).
+        Levels of local health: at the worst a period lasts 8 times as long
+        (memberlist).
     datagram_bytes : int
-        Longest datagram sent; claims fill it up (memberlist 1400).
+        Longest datagram sent; updates fill the remaining space (memberlist 1400).
     max_members, max_relays, max_joins : int
-        Members remembered; pings for others under way; newcomers a period that we did
-        not ask about. More are refused.
+        Maximum members remembered, indirect probes in progress, and unsolicited new
+        members per period.
     max_jump : int
-        How far an incarnation may run ahead of the one we know: a forged one at the
-        end of its 32 bits could never be refuted.
+        How far an incarnation may run ahead of the one we know: a forged one at the end
+        of its 32 bits could never be refuted.
     """
 
     name: Annotated[str, Meta(max_length=128)] = ""

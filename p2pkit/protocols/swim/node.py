@@ -274,7 +274,7 @@ class Swim(Protocol):
     # What users and drivers ask a member.
 
     def ping(self, address: Address) -> Operation[float]:
-        """Ask whether somebody is at `address`; ends with the seconds it took."""
+        """Ping `address`; the result is the round-trip time in seconds."""
         began_s = self.ctx.now()
         operation: Operation[float] = Operation("ping", began_s=began_s)
         seq = self.pings.expect(
@@ -303,10 +303,10 @@ class Swim(Protocol):
         return operation
 
     def adopt(self, table: m.PushPull) -> None:
-        """Believe a table that everybody else has as well, so that nobody is told.
+        """Adopt a member list that all members share, without gossiping it.
 
-        So a large cluster can begin joined: of its own accord each member would tell
-        each other of each, which takes n * n * log n claims.
+        This lets a large cluster start already joined; otherwise announcing every
+        member to every other takes n * n * log n updates.
         """
         self.sync.merge(table, asked=True)
         self.gossip.queue.drop([entry.node for entry in table.entries])
@@ -338,5 +338,5 @@ class Swim(Protocol):
         return self.codec.encode(self.sync.table())
 
     def restore(self, saved: bytes) -> None:
-        """Take up our incarnation from `saved`, and whom to join through."""
+        """Load the incarnation number and the addresses to rejoin through."""
         self.joining.remember(self.codec.decode(saved))

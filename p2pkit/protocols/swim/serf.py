@@ -346,7 +346,7 @@ class SerfDelegate(Delegate):
 
 
 class Serf(Swim):
-    """A member that hears, passes on and answers what serf agents say, and says it."""
+    """A SWIM member that sends, forwards and answers serf events and queries."""
 
     delegate: SerfDelegate
 
@@ -361,7 +361,7 @@ class Serf(Swim):
         return operation
 
     def publish(self, name: str, payload: bytes = b"") -> None:
-        """Tell every member of an event, as ``serf event`` does."""
+        """Broadcast an event to every member, as ``serf event`` does."""
         time = self.delegate.events.time
         self.delegate.say(EventBody(give(name.encode()), give(payload), time))
 

@@ -25,7 +25,7 @@ from p2pkit.protocols.traversal.turn import Client, TurnServer
 
 
 class Turn(Protocol):
-    """Tells anybody its address, and relays for those who know the password."""
+    """A STUN and TURN server: reports public addresses; relays with a password."""
 
     codec: ClassVar[StunCodec] = StunCodec()
     framing: ClassVar[StunFraming] = StunFraming()
