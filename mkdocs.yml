@@ -91,8 +91,6 @@ nav:
       - Chord: chord.md
       - Gossip and membership: gossip.md
       - Flooding and random walks: search.md
-      - Gnutella: gnutella.md
-      - SWIM and Serf: membership.md
       - BitTorrent: swarm.md
       - IPFS: ipfs.md
       - Replicated storage: storage.md
