@@ -66,9 +66,9 @@ def announcement(victim: Contact, to: Address, infohash: int, token: bytes) -> F
 
 
 def strangers(sources: Iterable[Address], to: Address, rng: Rng) -> Iterator[Forged]:
-    """Yield a query from each source under an id that nobody has.
+    """Yield a query from each source, under an invented id.
 
-    A node that believed every query would fill its table with these.
+    A node that trusted every query would fill its routing table with these ids.
     """
     for source in sources:
         made_up = rng.getrandbits(ID_BITS)

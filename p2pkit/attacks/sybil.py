@@ -87,15 +87,15 @@ BEP42_BITS = 21
 
 
 class SybilConfig(KademliaConfig, frozen=True, kw_only=True):
-    """What can be set about an attacker, beside the settings that all nodes have.
+    """Settings of an attacker, in addition to those of honest nodes.
 
     Parameters
     ----------
     target : int
-        The key that it is after, of 160 bits.
+        The 160-bit key to attack.
     near_bits : int
-        Leading bits that its ids share with the key; 40 is nearer than any honest
-        node comes by chance, in a network of less than a million million.
+        Leading bits that its ids share with the key; 40 is closer than a random honest
+        node is likely to be, among fewer than 10 ** 12 nodes.
     messages_hz : float
         Messages a second that each identity may send.
     """
@@ -140,7 +140,7 @@ class Sybil(Kademlia):
         return plan.target ^ rng.getrandbits(ID_BITS - plan.near_bits)
 
     def conspire(self, fellows: Sequence[Contact]) -> None:
-        """Be told of the other identities; that costs no message."""
+        """Receive the other attackers' contacts, without any message."""
         others = [one for one in fellows if one.id != self.ctx.me.id]
         self.fellows = sorted(others, key=lambda one: one.id ^ self.plan.target)
 
@@ -151,12 +151,12 @@ class Sybil(Kademlia):
 
 
 def ground_id(host: str, target: int) -> int:
-    """Return that of the eight places which BEP 42 allows `host` that is nearest.
+    """Return the closest of the eight ids that BEP 42 allows for `host`.
 
-    Each has its first 21 bits from the address and 3 bits of its last byte; the rest
-    is free, and taken from the target. The hash is linear, so the eight differ by the
-    same numbers at every address, and by their first three bits: one of them always
-    shares just these with the target, and by chance more.
+    Each has its first 21 bits from the address and 3 bits of its last byte; the rest is
+    free, and taken from the target. The hash is linear, so the eight differ by the same
+    numbers at every address, and by their first three bits: one of them always shares
+    just these with the target, and sometimes more.
     """
     free_bits = ID_BITS - BEP42_BITS
     rest = target & ((1 << free_bits) - 1)

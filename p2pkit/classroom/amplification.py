@@ -40,7 +40,7 @@ NODES, PEERS, SAMPLES, ITEM_BYTES = 56, 50, 20, 900
 """What is there to be sent: nodes, peers of a torrent, torrents, and a long value."""
 
 RESTRAINED: dict[str, Any] = {"max_reply_factor": 1.0, "check_sends": 1}
-"""Settings of Kademlia under which nobody gets more than was sent in their name."""
+"""Kademlia settings that keep the amplification factor of reflection at most 1."""
 
 
 @dataclass(frozen=True)

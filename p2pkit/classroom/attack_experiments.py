@@ -38,7 +38,7 @@ PUBLISHER = 0
 
 @dataclass(frozen=True)
 class Siege:
-    """What is attacked, by whom, and how it is measured."""
+    """The target, attackers and measurement settings of an attack on one key."""
 
     # Honest nodes; identities of the attacker, and the /24s that these are in
     nodes: int = 64
@@ -75,10 +75,10 @@ class Sample:
 
 
 def besiege(seed: int, siege: Siege, **settings: Any) -> Iterator[Sample]:
-    """Besiege one key of one Kademlia network; yield what is seen of it.
+    """Attack one key of a Kademlia network and yield the measurements.
 
-    `seed`: starts every generator. `siege`: what is attacked, by whom. `**settings`:
-    settings of Kademlia, such as `DEFENSES` or ``k=20``.
+    `siege` describes the attack. `**settings` are Kademlia settings, such as `DEFENSES`
+    or ``k=20``.
     """
     with _network(seed, siege, settings) as cluster:
         cluster.advance(SETTLE_S)

@@ -28,12 +28,12 @@ class Token(NamedTuple):
 
 
 def bencode_tokens(data: bytes) -> Iterator[Token]:
-    """Yield the tokens of bencoded bytes, in order; together they are all of them.
+    """Yield the tokens of bencoded data in order; together they cover every byte.
 
     Raises
     ------
     LabError
-        Where there is none; the sentence says at which byte.
+        If the data is not valid bencoding; the message gives the byte offset.
 
     Examples
     --------

@@ -172,13 +172,12 @@ def compare(
     payload_bytes: int = 500,
     ways: Iterable[str] = WAYS,
 ) -> list[dict[str, Any]]:
-    """Tell everybody, or some, in several ways; return what each cost.
+    """Compare the cost of several broadcast or multicast methods.
 
-    `seed`: starts every generator. `nodes`: how many there are. `members`: subscribers
-    that a multicast is for; an eighth if not given. `payload_bytes`: length of what is
-    told; a rumor fits one datagram, so at most 1000. `ways`: which of `WAYS`. Returns
-    list of dict: a row a way, with the columns of `cost`. Trees and meshes have been
-    used before, so that they are in order.
+    `members` is the number of multicast subscribers, by default an eighth of `nodes`.
+    `payload_bytes` is at most 1000, because a rumor must fit one datagram. `ways`
+    selects from `WAYS`. Returns one row per method, with the columns of `cost`. Trees
+    and meshes are warmed up first.
     """
     some = max(2, nodes // 8) if members is None else members
     return [
@@ -190,11 +189,11 @@ def compare(
 def cost(
     cluster: Cluster, tell: Callable[[], bytes], wait_s: float = 5.0
 ) -> dict[str, Any]:
-    """Return what one telling costs a cluster, upkeep of links and views left out.
+    """Return the cost of one broadcast, excluding overlay maintenance.
 
-    Returns dict: `reached`, nodes that got it; `messages` about it, `payloads`, those
-    of them that carried it, and `kilobytes` of both; `took_ms` until the last had it,
-    over `hops` links; `busiest`, payloads that the busiest node sent.
+    The result has `reached` (nodes that received it), `messages` (all messages about
+    it), `payloads` (those that carried it), `kilobytes` (of both), `took_ms` and `hops`
+    (to the last node), and `busiest` (the most payloads sent by one node).
     """
     before = _tallies(cluster)
     number = tell()

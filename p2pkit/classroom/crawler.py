@@ -83,20 +83,20 @@ def crawl(
     seed: int | str = 0,
     most: int = 100_000,
 ) -> Crawl:
-    """Ask `start`, and then a share of those it names, and of those they name.
+    """Crawl an overlay from `start`, querying a fraction of the peers discovered.
 
     Parameters
     ----------
     ask : callable
-        Asks one peer.
+        Queries one peer for its neighbors.
     start : Address
-        Who is asked first.
+        The first peer to query.
     share : float
-        Chance that a peer is asked that has been named, above 0 and up to 1.
+        Probability that a discovered peer is queried, above 0 and at most 1.
     seed : int or str
-        Starts the generator that tosses for each.
+        The random seed.
     most : int
-        Peers that are asked at most.
+        Maximum number of peers to query.
     """
     rng = seeded(seed, "crawl")
     named: dict[Address, None] = {start: None}

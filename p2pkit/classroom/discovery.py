@@ -57,7 +57,7 @@ def walks(nodes: int, seed: int) -> Cluster:
 
 
 def ask(cluster: Cluster, peer: Address) -> Found:
-    """Ask a peer whom it is linked to, as a crawler does."""
+    """Query a peer for its neighbors, as a crawler does."""
     said = cluster[NEWCOMER].crawl(peer)
     return [*said.peers, *said.leaves]
 
@@ -106,14 +106,13 @@ WAYS: tuple[Way, ...] = (
 def compare(
     nodes: int, seeds: Iterable[int], draws: int = 20, dead: float = 1 / 3
 ) -> pd.DataFrame:
-    """Use every way `draws` times, before and after a share of the nodes has died.
+    """Compare discovery methods before and after a fraction of the nodes fails.
 
-    `nodes`: nodes of each network. `seeds`: one network of each kind for each. `draws`:
-    how often each way is used, half of them after the deaths. `dead`: share of the
-    nodes that die at once; nobody has time to notice. Returns pandas.DataFrame: a row
-    for each address that was named: `way`, `seed`, `after` the deaths or not, the
-    `node` it belongs to, whether that `is_dead`, and the `messages` that this use of
-    the way took, shared out among the addresses it brought.
+    Each of `seeds` builds one network of each kind, with `nodes` nodes. Each method is
+    used `draws` times, half of them just after the fraction `dead` has failed, before
+    any node notices. Returns a DataFrame with a row per discovered address: `way`,
+    `seed`, `after` (the failures), `node`, `is_dead`, and `messages` (the cost of that
+    use, divided among its addresses).
     """
 
     def one(case: tuple[int, Way]) -> list[dict[str, Any]]:

@@ -86,11 +86,11 @@ def rumor(
     most_rounds: int = 1000,
     **settings: Any,
 ) -> Epidemic:
-    """Spread one rumor until nobody tells it any more, or everybody knows it.
+    """Spread one rumor until no node is spreading it, or all nodes know it.
 
-    `seed`: starts every generator. `sites`: how many. `links`: who knows whom; all know
-    all if not given. `most_rounds`: after how many rounds to give up. `**settings`:
-    settings of rumor mongering, such as ``mode="pull"`` or ``k=3``.
+    `sites` is the number of nodes and `links` the topology, by default complete. The
+    run stops after `most_rounds`. `**settings` configure rumor mongering, such as
+    ``mode="pull"`` or ``k=3``.
     """
     world = World(Rumor, sites, seed, links, **settings)
     world.nodes[0].protocol.publish(NEWS)
@@ -105,10 +105,10 @@ def rumor(
 def naive(
     seed: int, sites: int = 1000, tellings: float = 3.0, links: Links | None = None
 ) -> Epidemic:
-    """Spread one rumor by naive gossip, until all is silent.
+    """Spread one rumor by naive gossip until no messages remain.
 
-    `seed`, `sites`, `links`: as for `rumor`. `tellings`: how many peers a site tells on
-    average, where all know all.
+    `seed`, `sites` and `links` are as for `rumor`. `tellings` is the mean fanout in a
+    complete graph.
     """
     probability = min(1.0, tellings / max(sites - 1, 1))
     world = World(NaiveGossip, sites, seed, links, probability=probability)
@@ -135,10 +135,10 @@ def end_game(
 def unaware(
     seed: int, sites: int = 1000, rounds: int = 20, **settings: Any
 ) -> list[float]:
-    """Spread one rumor; return which share had not heard it after each round.
+    """Spread one rumor; return the fraction of uninformed nodes after each round.
 
-    `seed`, `sites`: as for `rumor`. `rounds`: how many; one value more is returned,
-    that of the beginning. `**settings`: settings of rumor mongering.
+    `seed`, `sites` and `**settings` are as for `rumor`. The result has ``rounds + 1``
+    values, starting with the initial one.
     """
     world = World(Rumor, sites, seed, **settings)
     world.nodes[0].protocol.publish(NEWS)

@@ -115,10 +115,10 @@ def reporting(report: Callable[[float], None]) -> Iterator[None]:
 
 
 def each(run: Callable[[Case], Result], cases: Iterable[Case]) -> list[Result]:
-    """Return what a run gives for each case, such as a seed, in their order.
+    """Return the result of `run` for each case, such as a seed, in order.
 
-    Where somebody waits for it, what takes long is shared among all processors, and a
-    bar says how far it is. `run` and `cases` may come from a notebook's cell.
+    In interactive use, long runs are spread over all processors, with a progress bar.
+    `run` and `cases` may be defined in a notebook cell.
     """
     found: dict[int, Result] = {}
     with shown(cases) as bar:

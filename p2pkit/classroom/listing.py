@@ -84,7 +84,7 @@ def listing(name: str, part: str | None = None) -> Listing:
     Raises
     ------
     LabError
-        If there is no such module or part; the sentence lists what there is.
+        If there is no such module or part; the message lists the choices.
     """
     path, whole = _path_of(name), ""
     if path is None:

@@ -117,28 +117,27 @@ def explore(
     limit: int = 1_000_000,
     **settings: Any,
 ) -> Exploration:
-    """Try every interleaving of joins, failures and repair on a small ring.
+    """Model check a small ring: every interleaving of joins, failures and repair.
 
     Parameters
     ----------
     protocol : type
-        `Chord`, its naive twin, or a class of your own with such tables.
+        `Chord`, its naive version, or a class of your own with such tables.
     layout : str
-        Who stands where, clockwise: ``S`` for a member that stays, ``F`` for one that
-        may fail at any time, ``N`` for a newcomer, which may join at any time and then
-        fail. All but newcomers are a ring in order when it begins. Zave's proof asks
-        for r + 1 that stay, with lists of r successors.
+        The nodes, clockwise: ``S`` for a stable member, ``F`` for one that may fail at
+        any time, ``N`` for a newcomer that may join at any time and then fail. The
+        members start as an ordered ring. Zave's proof requires r + 1 stable members for
+        successor lists of length r.
     events : int
-        Joins and failures at most, in one run.
+        Maximum joins and failures per run.
     spares : bool
-        Whether failures that leave a member without a living successor in its list
-        are left out, as Zave's proof assumes. A protocol without lists has no spares.
+        Whether failures that leave a member without a living successor in its list are
+        left out, as Zave's proof assumes. A protocol without lists has no spares.
     at_once : int
-        Joins and rounds of repair that may be under way at the same time: with 2, any
-        two of them mix in every way. Failures, and what members do when they are
-        told something, mix with all of them without limit.
+        Maximum concurrent joins and repair rounds. Failures and the handling of
+        notifications interleave with them without limit.
     limit : int
-        States at most; then it gives up.
+        Maximum number of states to explore.
     **settings
         Of the protocol, over `PATIENT`.
 

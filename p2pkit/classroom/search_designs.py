@@ -51,7 +51,7 @@ def network(design: str, content: Content, seed: int, **settings: Any) -> Cluste
 
 
 def loads(cluster: Cluster) -> dict[str, int]:
-    """Return the search messages that each node has sent and heard."""
+    """Return the number of search messages that each node sent and received."""
     return {
         node.name: sum(
             tally.messages

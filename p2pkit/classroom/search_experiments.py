@@ -130,11 +130,11 @@ def expected_coverage(
     degree: float = DEGREE,
     kind: str = "random",
 ) -> list[dict[str, Any]]:
-    """Return the same from the graph alone: `coverage` without servents.
+    """Compute `coverage` from the graph alone, without running servents.
 
-    Near the horizon it matters much who asks: at TTL 6 the share of 10,000 nodes that
-    are reached differs by 15 points from one to the next. So few floods tell little,
-    and many are only affordable like this.
+    Near the horizon, coverage depends strongly on the source: at TTL 6 among 10,000
+    nodes it varies by 15 percentage points. A good estimate needs many floods, which
+    only this method makes affordable.
     """
     graph = nx.Graph(network(kind, nodes, degree, seed))
     askers = seeded(seed, "sources").sample(sorted(graph), min(sources, len(graph)))
@@ -192,26 +192,26 @@ def compare(
     Parameters
     ----------
     seed : int
-        Starts every generator.
+        The random seed.
     replication : iterable of float
         Which share of the nodes has the file, 0 to 1.
     ways : mapping of str to Rule, optional
         How to search; those of `rules` if not given. Walkers get all the time they
         take.
     searches : int
-        How often, each time for another file and from another node.
+        Number of searches, each for a different file from a different node.
     nodes, degree, kind
         The network, see `network`.
     late_s : float
-        Walkers hear of a hit as papers reckon, at once; 0 for how it is in a network
-        where the hit has a way to go first, and walkers go on meanwhile.
+        Makes walkers stop at once on a hit, as papers assume. With 0 the hit must first
+        travel back, and the walkers continue meanwhile.
 
     Returns
     -------
     list of dict
-        A row a search: `found`; `messages` with the question, and `checks` and
-        `answers`; `hops` from the asker to the first node met that has it, along
-        the way the question took; `visited`, nodes that heard it.
+        A row a search: `found`; `messages` that carried the query, and `checks` and
+        `answers`; `hops` along the query's path to the first node with the file;
+        `visited`, nodes that received it.
     """
     links = network(kind, nodes, degree, seed)
     size = 1 + max(b for _, b in links)

@@ -65,14 +65,14 @@ class Tally:
 
 
 class Overlay(SmallNetwork):
-    """Servents in virtual time.
+    """A Gnutella overlay in virtual time.
 
     Parameters
     ----------
     links : list of (int, int)
-        Who is linked to whom, as `core.topologies` makes them.
+        The topology, as from `core.topologies`.
     seed : int
-        Starts every generator.
+        The random seed.
     content : Content, optional
         What they share; nothing if not given.
     latency_s : float
@@ -159,7 +159,7 @@ class Overlay(SmallNetwork):
             self.sim.advance(25 * self._latency_s + 3 * late_s)
 
     def saw(self, record: Record) -> None:
-        """Keep how near to the asker a node is that heard the question."""
+        """Record how far from the originator a node received the query."""
         event = record.event
         if isinstance(event, QueryHeard):
             hops = self._heard.get(record.node, event.hops)

@@ -166,7 +166,7 @@ class Group(SmallNetwork):
 
 
 def first_detection(n: int, trials: int, seed: int, **settings: Any) -> list[int]:
-    """Return after how many periods somebody first probed a member that had died.
+    """Return the number of periods until the first probe of a failed member.
 
     Expected with random probes: ``1 / (1 - (1 - 1 / (n - 1)) ** (n - 1))`` on average,
     about 1.58 for any n; in turn (``round_robin=True``) at most 2 n - 1.
@@ -316,7 +316,7 @@ STRANGER: Address = ("127.66.6.6", 6666)
 def lossy(
     n: int, loss: float, seconds: float, seed: int, **settings: Any
 ) -> dict[str, int]:
-    """Let datagrams get lost while nobody dies; count what the members made of it."""
+    """Inject packet loss while all members stay alive; count the false alarms."""
     group = Group(n, seed, push_pull_s=1e6, **settings)
     group.loss(loss)
     group.advance(seconds)
@@ -331,10 +331,10 @@ def lossy(
 def halves(
     n: int, seed: int, cut_s: int, whole_s: int, seconds: int, dead_probe_s: float
 ) -> list[float]:
-    """Cut a group in two for a while; return how many others each lists, by second.
+    """Partition a group for a while; return each node's member count, per second.
 
-    The value at place `i` is seen `i` seconds after the start, before anything is cut
-    or mended at that second.
+    Value `i` is sampled `i` seconds after the start, before any partition or heal in
+    that second.
     """
     group, seen = Group(n, seed, dead_probe_s=dead_probe_s), []
     for second in range(seconds):
@@ -348,7 +348,7 @@ def halves(
 
 
 def outsider(n: int, seed: int) -> tuple[Counter[str], dict[str, int]]:
-    """Have a stranger tell every member that one of them is dead.
+    """Send every member a report from a non-member that one of them is dead.
 
     Returns
     -------
@@ -366,9 +366,9 @@ def outsider(n: int, seed: int) -> tuple[Counter[str], dict[str, int]]:
 
 
 def forged(n: int, seed: int, quarters: int = 12, **settings: Any) -> list[int]:
-    """Tell one member, in another's name, that a third is dead.
+    """Send one member a spoofed report that another member is dead.
 
-    Returns list of int: how many believe it, each quarter of a second.
+    Returns how many members believe it, every quarter of a second.
     """
     group = Group(n, seed, **settings)
     told, victim, pretended = group.nodes[0], group.nodes[3], group.nodes[5]

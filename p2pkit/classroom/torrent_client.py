@@ -39,7 +39,7 @@ class TorrentClient:
     Raises
     ------
     LabError
-        If libtorrent is not installed, or finds nobody there.
+        If libtorrent is not installed, or no node answers at that address.
     """
 
     def __init__(self, bootstrap: Address) -> None:
@@ -83,7 +83,7 @@ class TorrentClient:
         return self._wait(kind, "get", lambda one: one.target == wanted).item
 
     def announce(self, infohash: Id, port: int) -> None:
-        """Begin to announce a torrent at `port`; nothing tells when that has ended."""
+        """Start announcing a torrent at `port`; completion is not reported."""
         self._session.dht_announce(self._hash(infohash), port, 0)
 
     def get_peers(self, infohash: Id) -> list[Address]:

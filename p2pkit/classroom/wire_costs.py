@@ -45,14 +45,13 @@ def best_network() -> Network:
 def captured(
     way: str, news: bytes, nodes: int = 16, seed: int = 7, network: Network = "host"
 ) -> Packets:
-    """Tell everybody in a cluster of real processes; return the packets of it.
+    """Broadcast in a cluster of real processes and return the captured packets.
 
-    `way`: one of `WAYS`: ``flooding`` over a random graph of 4 links a node,
-    ``gossip``, ``plumtree``, or ``dht``, where one puts the news and all others get it.
-    `news`: what is told; 800 bytes at most for ``gossip`` and ``dht``, whose messages
-    fit one datagram. `nodes`: how many there are. `seed`: starts every generator.
-    `network` ({"host", "private"}): where they are. Raises `LocalProtocolError` if
-    there is no such way.
+    `way` is one of `WAYS`: ``flooding`` over a random graph of degree 4, ``gossip``,
+    ``plumtree``, or ``dht``, where one node puts the payload and all others get it.
+    `news` is the payload: at most 800 bytes for ``gossip`` and ``dht``, to fit one
+    datagram. `network` is "host" or "private". Raises `LocalProtocolError` for an
+    unknown `way`.
     """
     if way not in WAYS:
         reason = f"way must be one of {', '.join(WAYS)}, not {way!r}"
@@ -78,12 +77,12 @@ def captured(
 
 
 def summary(ledger: Ledger, news: bytes, nodes: int = 16) -> dict[str, float]:
-    """Return what a broadcast cost, as one row of a table.
+    """Return the cost of a broadcast as one table row.
 
-    `ledger`: its bill. `news`: what was told; useful is that each of the others has it
-    once. `nodes`: how many there were. Returns dict: ``messages`` and ``said_bytes`` as
-    nodes counted them, ``packets`` and ``wire_bytes`` as captured, and ``per_useful``:
-    bytes on the wire for each byte of the news that had to reach somebody.
+    `ledger` is the traffic, `news` the payload and `nodes` the cluster size. The row
+    has ``messages`` and ``said_bytes`` as the nodes counted them, ``packets`` and
+    ``wire_bytes`` as captured, and ``per_useful``: bytes on the wire per payload byte
+    that had to be delivered, once to each other node.
     """
     return {
         "messages": sum(said.messages for said, _ in ledger.by_type.values()),

@@ -81,10 +81,10 @@ class Found(NamedTuple):
 
 
 def conform(protocol: str, address: Address) -> Iterator[Found]:
-    """Yield for each rule of a protocol's wire what the node at an address does.
+    """Yield the behavior of the node at an address for each rule of its protocol.
 
-    Raises `RequestTimeout` if nobody answers there, and `LocalProtocolError` for any
-    address beyond this machine's loopback: some messages are wrong on purpose.
+    Raises `RequestTimeout` if no node answers, and `LocalProtocolError` for an address
+    outside this machine's loopback, because some messages are deliberately invalid.
     """
     if protocol not in WIRES:
         reason = f"nothing is known of the wire of {protocol!r}: say {', '.join(WIRES)}"

@@ -20,7 +20,7 @@ ME: Address = ("127.1.0.0", 7000)
 
 
 class Said(NamedTuple):
-    """A message that the node sent: when, to whom, and what."""
+    """A message that the node sent, with its time and destination."""
 
     at_s: float
     to: Address
@@ -73,7 +73,7 @@ class MockContext:
 
 
 class OneNode:
-    """One node of the class under examination, among neighbors that the check plays.
+    """One node of the class under test, among neighbors that the check simulates.
 
     Parameters
     ----------
@@ -82,9 +82,9 @@ class OneNode:
     config : Settings
         The node's settings.
     neighbors : int
-        How many it is told of when it starts.
+        Number of contacts that it gets at the start.
     seed : int
-        Starts the node's own generator.
+        Seeds the node's generator.
     subnet : int
         Second number of the neighbors' addresses.
     node_id : int
@@ -134,7 +134,7 @@ class OneNode:
         return self.take()
 
     def ask(self, verb: str, *args: Any) -> Any:
-        """Call a verb; what it sends waits to be taken."""
+        """Call a method; the messages that it sends are queued for the check."""
         self._tell(f"you call {verb}()")
         return getattr(self.node, verb)(*args)
 
@@ -160,7 +160,7 @@ class OneNode:
         return "itself" if address == ME else f"stranger {address[0]}"
 
     def last_events(self, most: int = 10) -> tuple[str, ...]:
-        """Return the last things that happened, as sentences."""
+        """Return the most recent events, as text."""
         self.take()
         return tuple(self.story[-most:])
 

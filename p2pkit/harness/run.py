@@ -112,7 +112,7 @@ class Run:
         return next(iter(self.failures.values()), None)
 
     def ask(self, node: int, verb: str, *args: Any) -> Any:
-        """Call a verb that answers at once, after the run.
+        """Call a method that returns immediately, after the run.
 
         Raises
         ------
@@ -147,9 +147,9 @@ class Run:
                 self.failures.setdefault(one.node, failure)
 
     def last_events(self, node: str | None = None) -> tuple[str, ...]:
-        """Return the last ten things that happened, as sentences; at one node, or all.
+        """Return the last ten events as text, for one node or for all.
 
-        Messages and events are in one order, that of time.
+        Messages and events are merged in time order.
         """
         messages = [one for one in self.journal.entries if node in (None, one.node)]
         records = [one for one in self.records if node in (None, one.node)]
@@ -216,12 +216,12 @@ def empty_run() -> Run:
 
 
 def require_whole(run: Run) -> None:
-    """Refuse to judge a run in which the class failed, or never stopped talking.
+    """Reject a run in which the class crashed or exceeded the message limit.
 
     Raises
     ------
     LabError
-        With the sentence that says so.
+        In either case.
     """
     if run.failure is not None:
         raise run.failure
@@ -515,16 +515,16 @@ class Entry(NamedTuple):
 
 
 class Journal:
-    """A tap that keeps all it is told, as long as that is not too much.
+    """A tap that records every message, up to a limit.
 
     Parameters
     ----------
     names : dict of Address to str
-        Who is where; may grow.
+        Node names by address; may grow.
     now : callable
         The run's clock, in seconds.
     most : int
-        Messages sent, from which on the run is cut short.
+        The number of sent messages at which the run is stopped.
     """
 
     sends, hears = True, True
@@ -560,13 +560,13 @@ class Journal:
         return self.names.get(address) or format_address(address)
 
     def of(self, way: Way, kind: type[Any] | None = None) -> Iterator[Entry]:
-        """Yield what was sent, or heard, in order; of one class of messages, or all."""
+        """Yield the sent or received messages in order, of one class or of all."""
         for entry in self.entries:
             if entry.way == way and (kind is None or type(entry.message) is kind):
                 yield entry
 
     def count(self, way: Way, kind: type[Any] | None = None) -> int:
-        """Return how many messages were sent, or heard."""
+        """Return how many messages were sent or received."""
         return sum(1 for _ in self.of(way, kind))
 
     def counts(self) -> dict[str, int]:
@@ -647,12 +647,12 @@ HINT = (
 def same_again(
     protocol: type[Any], scenario: Scenario, first: Run | None = None
 ) -> Finding:
-    """Run a scenario several times; tell whether the same happened.
+    """Run a scenario several times and check that it is deterministic.
 
-    Silence is always the same, so a run that hardly says anything fails. `first` is
-    what came of it already. A check that looks at a run as well must look at this one:
-    a process may keep what tells it that the same is run for the second time. Raises
-    `LabError` if a run did not come to its end.
+    A run that sends almost nothing fails, since it would pass trivially. `first` is a
+    run that was already made. A check that also inspects a run must use this one,
+    because code can detect that it is being run a second time. Raises `LabError` if a
+    run did not finish.
     """
     first = first or play_whole(protocol, scenario)
     for subnet in ELSEWHERE:
@@ -665,7 +665,7 @@ def same_again(
 
 
 def first_difference(one: Journal, other: Journal) -> str | None:
-    """Return the first entry in which two runs differ, as a sentence; None if none."""
+    """Describe the first entry in which two runs differ; None if they are equal."""
     pairs = zip(one.entries, other.entries, strict=False)
     for a, b in pairs:
         if _key(a) != _key(b):

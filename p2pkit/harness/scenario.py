@@ -20,14 +20,14 @@ FIRST_PORT = 7000
 
 @dataclass(frozen=True)
 class NodeAt:
-    """Stands for the address of node `number` among the arguments of a verb."""
+    """A placeholder for the address of node `number` among a method's arguments."""
 
     number: int
 
 
 @dataclass(frozen=True)
 class Act:
-    """A verb that is called at a node.
+    """A scheduled call of a node's method.
 
     Parameters
     ----------
@@ -36,7 +36,7 @@ class Act:
     node : int
         At which node.
     verb : str
-        Which verb.
+        The method's name.
     args : tuple
         Its arguments; a `NodeAt` becomes that node's address.
     """
@@ -49,7 +49,7 @@ class Act:
 
 @dataclass(frozen=True)
 class Cut:
-    """Nodes fall into groups that do not hear each other, for a while.
+    """A temporary network partition.
 
     Parameters
     ----------
@@ -85,20 +85,20 @@ class Fate:
 
 @dataclass(frozen=True)
 class Scenario:
-    """One run, before it is run.
+    """The description of one scripted run.
 
     Parameters
     ----------
     nodes : int
         How many; they are called ``n00``, ``n01`` and so on.
     seed : int
-        Starts all chance of the run.
+        Seeds all randomness of the run.
     config : Settings
         Settings of all nodes.
     links : list of (int, int), optional
-        Who is told of whom when a node starts; all of all if not given.
+        The topology, which gives each node its initial contacts. Default: complete.
     joins : mapping of int to tuple of int, optional
-        Instead of links: through whom each node joins.
+        Instead of links: the nodes that each node joins through.
     starts_s : mapping of int to float, optional
         When nodes start that are not there from the beginning.
     acts, cuts, fates : tuple
@@ -108,7 +108,7 @@ class Scenario:
     link : Link
         What packets cross.
     most_messages : int
-        A run that sends more is cut short.
+        A run that sends more is stopped.
     subnet : int
         Second number of all addresses, 127.`subnet`.x.y, from 1 to 254. A run must not
         depend on it.
@@ -118,7 +118,7 @@ class Scenario:
         The last two numbers of each node's address, where it matters who shares a /24.
         On sockets all nodes are ports of one address.
     others : mapping of int to type
-        Nodes that run another class than the one under examination.
+        Nodes that run another class than the one under test.
     """
 
     nodes: int
@@ -156,7 +156,7 @@ class Scenario:
         return self.ids[node] if self.ids else node
 
     def known_by(self, node: int) -> tuple[int, ...]:
-        """Return whom a node is told of when it starts, by number."""
+        """Return the initial contacts of a node, by number."""
         if self.joins is not None:
             return self.joins.get(node, ())
         if self.links is None:
@@ -167,12 +167,12 @@ class Scenario:
 
 @dataclass(frozen=True)
 class ProtocolSpec:
-    """The face of a protocol under examination; its class supplies what it decides.
+    """The interface that a protocol under test must implement.
 
     The class is made as ``Class(ctx, config)``, with the `core.Context` that all
-    protocols have. It has ``bootstrap(contacts)``, ``receive(sender, message)`` and
-    the verbs; on streams also ``on_connected(peer)`` and ``on_closed(peer)``. A verb
-    returns a plain value at once. What takes longer ends with an event.
+    protocols have. It has ``bootstrap(contacts)``, ``receive(sender, message)`` and the
+    public methods; on streams also ``on_connected(peer)`` and ``on_closed(peer)``. A
+    method returns a plain value immediately; a longer operation ends with an event.
 
     Parameters
     ----------

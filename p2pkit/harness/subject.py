@@ -140,14 +140,14 @@ class LocalSubject:
 
 
 def called(function: Callable[..., Any], where: str, *args: Any) -> Any:
-    """Call a function of a student's; what it raises is told with its own lines.
+    """Call a student's function, reporting an exception with the student's lines.
 
     Raises
     ------
     StudentError
         If it raised an error.
     LabError
-        If what it returned is no plain value.
+        If what it returned is not a plain value.
     """
     try:
         with TURNS:
@@ -206,7 +206,7 @@ INNER = ("__func__", "__wrapped__", "fget", "func")
 
 
 def is_within(module: str, places: Iterable[str]) -> bool:
-    """Tell whether a module is one of some, or lies in one.
+    """Return whether a module is one of the given ones, or inside one.
 
     Examples
     --------
@@ -434,9 +434,9 @@ class ExaminedContext:
 
 
 class Examined(Protocol):
-    """A student's class as any driver runs it; `examined` makes one for each class.
+    """A wrapper that lets any driver run a student's class; made by `examined`.
 
-    Its verbs are methods, as everywhere: so it lives in a `Cluster` as well.
+    It exposes the class's public methods, so it also works in a `Cluster`.
     """
 
     spec: ClassVar[ProtocolSpec]
@@ -468,11 +468,11 @@ class Examined(Protocol):
         self._do("receive", sender, message)
 
     def on_connected(self, peer: Address) -> None:
-        """Hear that a stream is open."""
+        """Handle a stream that opened."""
         self._do("on_connected", peer)
 
     def on_closed(self, peer: Address) -> None:
-        """Hear that a stream is closed."""
+        """Handle a stream that closed."""
         self._do("on_closed", peer)
 
     def _ask(self, verb: str, *args: Any) -> Any:
@@ -565,12 +565,12 @@ takes milliseconds."""
 
 
 class Turns:
-    """Calls into code under examination, as somebody beside them sees them.
+    """The state of calls into code under test, as a watchdog sees it.
 
-    `ended`: why nothing is called any more, once a call did not come to its end, and
-    the lines it was in; else empty. `patience`: see `PATIENCE`. `thread`: in which
-    thread the last call began. `is_watched`: whether somebody looks already, as where
-    no thread can be started.
+    `ended` is empty until a call fails to return; then it has the reason and the lines
+    being run, and no more calls are made. `patience` is the timeout, see `PATIENCE`.
+    `thread` is the thread of the last call. `is_watched` is true if a watchdog is
+    already active, as where no thread can be started.
     """
 
     def __init__(self) -> None:
@@ -664,9 +664,9 @@ class NeverEnds(StudentError):
 
 
 def student_error(error: BaseException, where: str) -> StudentError:
-    """Return what to tell the author of code that raised `error`.
+    """Return the error to show to the author of code that raised `error`.
 
-    `error`: what came out of it. `where`: what was called, such as ``Push.receive``.
+    `where` names what was called, such as ``Push.receive``.
     """
     if isinstance(error, StudentError):
         error.own_lines = error.own_lines or own_lines(error)
@@ -693,7 +693,7 @@ def _innermost(error: BaseException, where: str) -> str:
 
 
 def named(error: BaseException) -> str:
-    """Return an error's class and sentence, cut to what a reader needs.
+    """Return an exception's class and message, truncated for display.
 
     Examples
     --------
@@ -718,6 +718,6 @@ def own_lines(error: BaseException) -> str:
 
 
 def cut(text: str) -> str:
-    """Return a text in one line, cut where nobody reads on."""
+    """Return a text as one truncated line."""
     line = " ".join(text.split())
     return line if len(line) <= MOST_TEXT else line[: MOST_TEXT - 3] + "..."

@@ -21,7 +21,7 @@ class Finding(msgspec.Struct, frozen=True):
     Parameters
     ----------
     claim : str
-        The property, as a sentence that is true of a right solution.
+        The property, as a statement that is true of a correct solution.
     share : float
         How far it holds, 0 to 1.
     expected, measured : str
@@ -51,13 +51,13 @@ class Overlay(msgspec.Struct, frozen=True, tag=True):
     Parameters
     ----------
     title : str
-        What it shows, as a sentence.
+        What the picture shows.
     nodes : dict of str to str
         The group of each node, by name; a group is a word in the legend.
     links : tuple of (str, str)
         Who is linked to whom.
     way : tuple of (str, str)
-        Links to draw in, in order, such as the way of a question.
+        Links to draw in, in order, such as the path of a query.
     """
 
     title: str
@@ -79,7 +79,7 @@ class Chart(msgspec.Struct, frozen=True, tag=True):
     Parameters
     ----------
     title : str
-        What it shows, as a sentence.
+        What the chart shows.
     x, y : str
         Names of the axes, with units.
     curves : tuple of Curve
@@ -93,15 +93,15 @@ class Chart(msgspec.Struct, frozen=True, tag=True):
 
 
 class Exchange(msgspec.Struct, frozen=True, tag=True):
-    """A picture of messages between nodes over time.
+    """A sequence diagram of messages between nodes.
 
     Parameters
     ----------
     title : str
-        What it shows, as a sentence.
+        What the diagram shows.
     arrows : tuple of (float, float, str, str, str)
-        Sent at and heard at, in seconds of the run (the latter below 0 if it was
-        lost), from, to, and what was said.
+        Send time and receive time in seconds of the run (the latter negative if it was
+        lost), sender, receiver and label.
     """
 
     title: str
@@ -121,11 +121,11 @@ class Verdict(msgspec.Struct, frozen=True):
     seed : int
         Of the run that the evidence is from.
     events : tuple of str
-        The last things that happened in it, as sentences.
+        The last events of that run, as text.
     pictures : tuple of Picture
         What it looked like.
     stopped : str
-        Why nothing was examined, such as an error in the class; else empty.
+        Why nothing was checked, such as an error in the class; else empty.
     own_lines : str
         The author's own lines that an error came from; else empty.
     """
@@ -189,9 +189,10 @@ def apart(claim: str, judge: Callable[[], Finding], weight: float = 1.0) -> Find
 
 
 def told_once(verdict: Verdict) -> Verdict:
-    """Return a verdict in which one error that failed every property is told once.
+    """Return a verdict that reports only once an error that failed every property.
 
-    It earns nothing either way. Before a part is written, each property says the same.
+    The score is zero either way. This avoids repeating the same message for a part that
+    is not written yet.
     """
     said = {(one.expected, one.measured, one.hint) for one in verdict.findings}
     if len(verdict.findings) < 2 or len(said) > 1:
@@ -235,7 +236,7 @@ class Bands:
     steps : tuple of (float, float)
         A factor, and the share of the points up to it; factors rise, shares fall.
     floor : float
-        What costs less than this share of the reference has not done the work.
+        A cost below this fraction of the reference means that the work was not done.
 
     Examples
     --------
@@ -254,7 +255,7 @@ class Bands:
         return next((s for factor, s in self.steps if cost <= factor * reference), 0.0)
 
     def says(self, reference: float, unit: str) -> str:
-        """Return the bands as a sentence.
+        """Return the bands as text.
 
         Examples
         --------
@@ -366,16 +367,16 @@ def needed_of(planned: int, odds: float, confidence: float = 0.95) -> int:
 
 
 def fewest(trials: int, odds: float, chance: float = 1e-3) -> int:
-    """Return the fewest successes that there are, but for very bad luck.
+    """Return a lower confidence bound on the successes of a correct solution.
 
     Parameters
     ----------
     trials : int
-        How many are made.
+        Number of trials.
     odds : float
-        The rate of success of what is right, 0 to 1.
+        The success probability of a correct solution, 0 to 1.
     chance : float
-        How often what is right may succeed less often than that.
+        The accepted probability that a correct solution falls below the bound.
 
     Examples
     --------
@@ -397,7 +398,7 @@ def try_often(
     odds: float,
     confidence: float = 0.95,
 ) -> Rate:
-    """Try with one seed after the other, until it is decided whether it goes well.
+    """Run seeds one at a time until the statistical test is decided.
 
     It stops as soon as the trials that are left cannot change the answer. So it errs
     exactly as often as if all had been made, which is not true of stopping when an
@@ -406,13 +407,13 @@ def try_often(
     Parameters
     ----------
     trial : callable
-        Takes a seed, and tells whether it went well.
+        Takes a seed, and returns whether the trial succeeded.
     seeds : iterable of int
         As many as trials are planned.
     odds : float
-        The rate of success that must be shown, 0 to 1.
+        The success probability to demonstrate, 0 to 1.
     confidence : float
-        How sure the answer should be.
+        The confidence level.
 
     References
     ----------

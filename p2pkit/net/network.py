@@ -69,12 +69,12 @@ class Network:
         Starts the generator of every node and of the faults; timing is real, so two
         runs are not the same.
     faults : Plan, optional
-        What may go wrong; asked by the sender, for each packet.
+        The fault rules, which the sender applies to each packet.
     on_record : callable, optional
         Called with the `Record` of each event, in this loop's thread.
     epoch_s : float, optional
-        When the run began, as `time.time` tells it, so that several processes agree;
-        now if not given.
+        When the run began, by `time.time`, so that several processes agree; now if not
+        given.
     outside : bool
         Whether nodes may listen at, and send to, addresses beyond the loopback.
 
@@ -85,9 +85,9 @@ class Network:
     lingering : dict of Address to DatagramNode
         Dead nodes of which a fault plan still holds datagrams back, by address.
     tap : Tap or None
-        Is told of each message; may be put in and taken out at any time.
+        Receives every message; may be set or removed at any time.
     gate : Gate
-        Says where they may send.
+        Decides where nodes may send.
     namespaces : dict of str to callable
         By host: what enters the network namespace that its sockets are made in.
     """
@@ -275,7 +275,7 @@ class Network:
         return listening + len(self.streams) + len(self._running) < MOST_SELECTED
 
     def lack_socket(self, node: NetNode) -> None:
-        """Count a stream that is refused for want of a socket; tell of the first."""
+        """Count a stream refused for lack of a socket; report the first one."""
         node.counters.drop("no socket left")
         if not self._was_full:
             self._was_full = True

@@ -156,7 +156,7 @@ def epidemic(
     carrying: Sequence[str] = CARRYING,
     before: Counters | None = None,
 ) -> Epidemic:
-    """Return what became of a rumor.
+    """Return the statistics of one rumor's spread.
 
     Parameters
     ----------
@@ -165,7 +165,7 @@ def epidemic(
     rumor : bytes
         Its id.
     sites : collection of str
-        Names of the nodes that should hear of it.
+        Names of the nodes that should receive it.
     sent : Counters
         The counters of all nodes together, once it is over.
     round_s : float
@@ -202,7 +202,7 @@ def messages(counters: Counters, kinds: Sequence[str] | None = None) -> int:
 
 
 def covered(cluster: Any, rumor: bytes) -> Verdict:
-    """Whether every node that is alive has heard a rumor."""
+    """Check that every live node has received a rumor."""
     names = [node.name for node in cluster.alive]
     heard = first_heard(cluster.trace, rumor)
     missing = [name for name in names if name not in heard]

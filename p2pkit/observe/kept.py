@@ -56,10 +56,10 @@ class KeptHistory(tuple[Call, ...]):
 
 
 class Kept:
-    """A run that is over, in its folder.
+    """A finished run, loaded from its folder.
 
-    Wherever a cluster is only looked at it may stand for one: in ``watch`` and
-    ``still``, in claims about calls, in oracles that ask no node, and in plots.
+    It can replace a cluster wherever that is only read: in ``watch`` and ``still``, in
+    checks of histories, in oracles that call no node, and in plots.
 
     Parameters
     ----------
@@ -75,7 +75,7 @@ class Kept:
     trace : Trace
         What nodes reported.
     history : tuple of Call
-        Calls of nodes' verbs; none were kept by 0.1.0.
+        Calls of nodes' methods; none were kept by 0.1.0.
 
     Raises
     ------
@@ -139,7 +139,7 @@ class Kept:
         return found
 
     def graph(self) -> nx.DiGraph[str]:
-        """Return who knew whom in the end, see `observe.overlay_graph`."""
+        """Return the final overlay graph, see `observe.overlay_graph`."""
         from p2pkit.observe.graph import overlay_graph
 
         return overlay_graph(self.snapshot())

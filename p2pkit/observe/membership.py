@@ -26,9 +26,10 @@ class Detection(NamedTuple):
 
 
 def agreement(snapshot: Snapshot) -> Verdict:
-    """Examine whether every alive node lists exactly the other alive nodes.
+    """Check that every live node lists exactly the other live nodes.
 
-    Paused nodes may be listed or not: nobody can tell.
+    Paused nodes may or may not be listed, since peers cannot distinguish them from dead
+    ones.
     """
     nodes = snapshot.alive
     alive = {node.address for node in nodes}
@@ -47,10 +48,11 @@ def agreement(snapshot: Snapshot) -> Verdict:
 def detections(
     records: Iterable[Record], snapshot: Snapshot, deaths: Mapping[str, float]
 ) -> list[Detection]:
-    """Return when each alive node suspected and buried each that died.
+    """Return when each live node suspected each dead one, and declared it dead.
 
-    `records`: a cluster's trace. `snapshot`: any of the same cluster: it tells whose id
-    is whose. `deaths`: when each victim died, in seconds of the run, by name.
+    `records` is a cluster's trace. `snapshot` is any snapshot of that cluster, which
+    maps ids to names. `deaths` maps each dead node's name to its time of death, in
+    seconds of the run.
     """
     ids = {node.id: node.name for node in snapshot.nodes if node.name in deaths}
     first: dict[tuple[str, str, str], float] = {}
@@ -78,10 +80,10 @@ def false_deaths(
     snapshot: Snapshot,
     deaths: Mapping[str, float] | None = None,
 ) -> Verdict:
-    """Examine whether nobody was taken for dead who was not.
+    """Check that no live node was declared dead (a false positive).
 
-    Each time that a node came to believe a death is one case; evidence holds the first
-    that was wrong. `deaths` is as in `detections`.
+    Each declaration of a death is one case; the evidence holds the first wrong one.
+    `deaths` is as in `detections`.
     """
     ids = {node.id: node.name for node in snapshot.nodes}
     total, wrong = 0, []

@@ -183,14 +183,14 @@ class Hop(msgspec.Struct, frozen=True, gc=False):
     Parameters
     ----------
     at_s : float
-        When it began, in seconds of the run; of news that spread, when it was heard.
+        When it began, in seconds of the run; for a broadcast, when it was received.
     took_s : float
         Until the answer, or the arrival; 0 if not known.
     source, target : str
         Names of the sender and the receiver. In an iterative lookup the source is
         always the node that looks up; in a recursive one, the peer that forwards.
     label : str
-        The verb, the event's class, or the message's class.
+        The method's name, the event's class, or the message's class.
     ok : bool
         Whether it was answered, or arrived.
     number : int
@@ -233,20 +233,20 @@ def hops_of(
     ----------
     what : Record, Finished, id, window or list
         An operation that ended; an event with a field `sender`, such as that of a
-        rumor, or the id of what was told, as bytes, str or int; `flights`, or an
-        object that has them; or hops.
+        rumor, or a message's id, as bytes, str or int; `flights`, or an object that has
+        them; or hops.
     trace : iterable of Record, optional
         Where the other events of the same news are found.
     named : mapping, optional
-        Names by id and by address, as `labels` gives them. Who has none is shown by
-        the first digits of the id, or by its address.
+        Names by id and by address, as `labels` gives them. A node without one is shown
+        by the first digits of its id, or by its address.
     source : str, optional
-        Name of the node whose operation it was; a `Record` says it itself.
+        Name of the node whose operation it was; not needed for a `Record`.
 
     Raises
     ------
     LocalProtocolError
-        If `what` is none of these, or nobody told of it.
+        If `what` is none of these, or the trace has no event about it.
     """
     called = named or {}
     if isinstance(what, Record) and isinstance(what.event, Finished):
@@ -374,12 +374,12 @@ def _took_s(flight: Any) -> float:
 
 
 def news_of(news: Any, trace: Iterable[Record]) -> list[Hearing]:
-    """Return who heard of the same as a record says, or of what has this id.
+    """Return the deliveries of the message that a record or an id identifies.
 
     Raises
     ------
     LocalProtocolError
-        If nobody did.
+        If there are none.
     """
     if isinstance(news, Record) and (heard := heard_in(news.event)) is not None:
         kind = type(news.event)

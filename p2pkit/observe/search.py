@@ -108,13 +108,10 @@ class Outcome(NamedTuple):
 
 
 def flood(graph: Linked, source: Any, ttl: float = inf) -> Flood:
-    """Return what a flood must do where all links are equally fast.
+    """Return the expected result of a flood when all links have equal latency.
 
-    A node at distance d sends over all its links but the one it heard from, if d is
-    less than the TTL. Without one, that adds up to ``2 E - n + 1`` messages.
-
-    `graph`: who is linked to whom. `source`: who asks. `ttl`: links that the question
-    may cross; no limit if not given.
+    A node at distance d from `source` forwards on every link except the incoming one,
+    if d is less than `ttl`. Without a TTL that totals ``2 E - n + 1`` messages.
 
     Examples
     --------
@@ -144,9 +141,9 @@ def floods(graph: Linked, source: Any, ttls: Iterable[float]) -> dict[float, Flo
 
 
 def tree_reach(degree: int, ttl: int) -> int:
-    """Return whom a flood reaches in an endless tree, the most that any graph allows.
+    """Return the reach of a flood in an infinite tree, an upper bound for any graph.
 
-    `degree`: links of every node, at least 2. `ttl`: links that the question may cross.
+    `degree` is the degree of every node, at least 2; `ttl` is the maximum hop count.
 
     References
     ----------
@@ -171,11 +168,11 @@ def heard(records: Iterable[Record], query: bytes) -> dict[str, int]:
 
 
 def measure(cluster: Any, asker: int, text: str, **how: Any) -> Outcome:
-    """Search once from one node, wait until it is over, and return what it took.
+    """Run one search to completion and return its cost.
 
-    `cluster`: on either carrier; nobody else may be searching. `asker`: which node
-    asks. `text`: what it asks for. `**how`: goes to the verb, such as ``rule="ring"``
-    or ``want=1``.
+    `cluster` may be real or virtual, but must have no other search in progress. Node
+    `asker` searches for `text`; `**how` is passed to its method, such as
+    ``rule="ring"`` or ``want=1``.
     """
     node, before = cluster[asker], cluster.snapshot().totals()
     earlier = asked(cluster.trace, node.name)
@@ -241,11 +238,11 @@ def reach(
     ttl: float = inf,
     hops: bool = True,
 ) -> Verdict:
-    """Examine whether a flood reached those, and only those, within its TTL.
+    """Check that a flood reached exactly the nodes within its TTL.
 
-    `graph`, `source`, `ttl`: as for `flood`. `heard`: who heard it, and after how many
-    hops. `hops`: whether the hops must be the distances. Where links are not equally
-    fast, a longer way may be the first, and with a low TTL some are then missed.
+    `graph`, `source` and `ttl` are as for `flood`. `heard` gives the hop count at each
+    node reached. With `hops`, these must equal the graph distances. With unequal
+    latencies a longer path may arrive first, and a low TTL then misses some nodes.
     """
     depth = flood(graph, source, ttl).depth
     if hops:
@@ -353,10 +350,10 @@ def recall(
 
 
 def sharing(files: Mapping[str, int], top: float = 0.01) -> Verdict:
-    """Examine who shares anything: the others are free riders.
+    """Check which nodes share files; the others are free riders.
 
-    `files`: how many files each node shares. `top`: share of the nodes, 0 to 1, whose
-    part of all files is told.
+    `files` is the number of files per node. The verdict reports the share of all files
+    held by the `top` fraction of nodes, 0 to 1.
     """
     riders = [node for node, number in files.items() if not number]
     counts = sorted(files.values(), reverse=True)

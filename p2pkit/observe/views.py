@@ -51,7 +51,7 @@ def linked(snapshot: Snapshot, kind: str | None = ACTIVE) -> Linked:
 
 
 def symmetric(cluster: Watched, kind: str = ACTIVE) -> Verdict:
-    """Examine whether everybody in a node's view has that node in its own."""
+    """Check that views are symmetric: each node is in its neighbors' views."""
     graph = known(cluster.snapshot(), kind)
     lonely = [(a, b) for a, b in graph.edges if not graph.has_edge(b, a)]
     total = graph.number_of_edges()
@@ -143,9 +143,9 @@ def degrees(snapshot: Snapshot, kind: str | None = ACTIVE) -> dict[str, int]:
 
 
 def flood_cost(graph: Linked) -> int:
-    """Return what one flood costs in messages: ``2 E - n + 1``, exactly.
+    """Return the exact number of messages in one flood: ``2 E - n + 1``.
 
-    Each node sends over all its links but the one that it heard from first.
+    Each node forwards on every link except the one that delivered the first copy.
 
     Examples
     --------
@@ -195,10 +195,10 @@ def delivery(records: Iterable[Record], number: bytes) -> Delivery:
 def delivered(
     cluster: Any, number: bytes, among: Sequence[NodeSnapshot] | None = None
 ) -> Verdict:
-    """Examine whether a message reached everybody it was meant for, each once.
+    """Check that a message was delivered exactly once to each intended node.
 
-    `cluster`: with its trace and its snapshot. `number`: the message's id, as the verb
-    that sent it returned. `among`: for whom it was; all alive nodes if not given.
+    `number` is the message's id, as returned by the method that sent it. `among` are
+    the intended nodes, by default all live ones.
     """
     nodes = cluster.snapshot().alive if among is None else among
     reached = delivery(cluster.trace, number).reached

@@ -32,11 +32,11 @@ MIN_BAR = 0.006
 
 
 def buckets(node: NodeSnapshot, others: Iterable[int], ax: Axes | None = None) -> Axes:
-    """Draw the buckets of a node: which ids each covers, and whom it holds.
+    """Draw a node's routing table: the id range and contacts of each k-bucket.
 
-    A row a bucket, the farthest on top; across runs the id space from 0 to 1. A dot is
-    a node that exists: dark if the bucket holds it, light if not. `node` is of
-    Kademlia, from ``cluster.snapshot(details=True)``; `others` are the ids of all.
+    Each row is a bucket, the farthest on top; the x axis is the id space from 0 to 1. A
+    dot is an existing node, dark if the bucket holds it. `node` is a Kademlia node from
+    ``cluster.snapshot(details=True)``; `others` are the ids of all nodes.
     """
     details = node.details or {}
     space = 2 ** int(details["id_bits"])
@@ -149,12 +149,11 @@ def _explain_bars(ax: Axes, steps: Iterable[Step]) -> None:
 
 
 def pieces(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
-    """Draw who got which piece of a swarm's file, and when: a map of pieces.
+    """Draw a piece map: when each peer of a swarm received each piece.
 
-    `trace`: of a cluster of `BitTorrent`, during the swarm or after it. It reads as the
-    map of a live view: a row is a peer, a column a piece, and dark is what came first;
-    what nobody has sent it yet is white. The seeder, who had all from the start, has no
-    row.
+    `trace` comes from a `BitTorrent` cluster, during or after the download. As in the
+    live view, rows are peers and columns are pieces; earlier pieces are darker and
+    missing ones white. The initial seeder has no row.
     """
     found = [
         (one.node, one.event.index, one.at_s)

@@ -128,7 +128,7 @@ def talkers(packets: Any, most: int = 10, ax: Axes | None = None) -> Axes:
 
 
 def matrix(packets: Any, ax: Axes | None = None) -> Axes:
-    """Draw who sends how much to whom: a row a sender, a column a receiver."""
+    """Draw the traffic matrix: a row per sender and a column per receiver."""
     found = who_to_whom(packets)
     ax = axes_or_new(ax)
     ax.set_title(f"Who talks to whom (n = {len(found):,})")

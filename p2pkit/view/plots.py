@@ -146,10 +146,10 @@ def coverage(
     label: str = "",
     ax: Axes | None = None,
 ) -> Axes:
-    """Draw how many nodes had heard of something, over time.
+    """Plot how many nodes have received a message, over time.
 
-    `trace` and `news` are as for `series.coverage`. `nodes` is how many there are, and
-    drawn as a line; `label` is what this curve is, where several stand on the axes.
+    `trace` and `news` are as for `series.coverage`. `nodes`, the total, is drawn as a
+    line. `label` names the curve in the legend.
     """
     steps = series.coverage(trace, news)
     ax = axes_or_new(ax)
@@ -173,10 +173,10 @@ def coverage(
 
 
 def degrees(overlay: Any, log: bool = False, ax: Axes | None = None) -> Axes:
-    """Draw how many nodes have how many neighbors.
+    """Plot the degree distribution.
 
-    `overlay` is a cluster, a snapshot, a scene or a graph; links count once, whoever
-    knows whom. With `log` both axes are logarithmic, and a power law is a line.
+    `overlay` is a cluster, snapshot, scene or graph; links are treated as undirected.
+    With `log` both axes are logarithmic, so a power law is a straight line.
     """
     found = series.degrees(overlay)
     ax = axes_or_new(ax)

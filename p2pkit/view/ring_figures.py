@@ -151,7 +151,7 @@ def _say(ax: Axes, position: float, text: str, color: str = "#000000") -> None:
 
 
 def fingers(node: NodeSnapshot, others: Iterable[int], ax: Axes | None = None) -> Axes:
-    """Draw whom a Chord node knows: its fingers as arrows across the ring.
+    """Draw a Chord node's finger table as arrows across the ring.
 
     Parameters
     ----------
@@ -176,14 +176,14 @@ def lookup(
     finished: Finished, start: int, others: Iterable[int], id_bits: int,
     ax: Axes | None = None,
 ) -> Axes:  # fmt: skip
-    """Draw a lookup hop by hop: whom it asked, by number, and the key as a cross.
+    """Draw a lookup hop by hop: the queried peers numbered, and the key as a cross.
 
     Parameters
     ----------
     finished : Finished
         The closing event of the lookup.
     start : int
-        The id of the node that asked; an arrow leads from each peer asked to the next.
+        The id of the originator; arrows lead from each queried peer to the next.
     others : iterable of int
         The ids of all nodes.
     id_bits : int
@@ -212,9 +212,9 @@ def story(moments: Sequence[Moment], last: int = 4) -> list[Axes]:
     Parameters
     ----------
     moments : sequence of Moment
-        What a model check tells of a violation.
+        A model checker's counterexample.
     last : int
-        How many moments at most.
+        Maximum number of moments.
     """
     shown = _changes(moments)[-last:]
     pyplot = load("matplotlib.pyplot", "view")

@@ -135,14 +135,14 @@ def _largest_first(rows: dict[str, list[float]]) -> dict[str, list[float]]:
 
 
 def coverage(trace: Iterable[Record], news: Any) -> list[tuple[float, int]]:
-    """Return how many nodes had heard of something, and when: a staircase.
+    """Return how many nodes have received a message over time, as a step function.
 
     Parameters
     ----------
     trace : iterable of Record
         The events.
     news : Record or id
-        An event with a sender, or the id of what was told; see `hops_of`.
+        An event with a sender, or the message's id; see `hops_of`.
 
     Returns
     -------

@@ -39,18 +39,19 @@ def still(
         A cluster, or what its ``snapshot()`` or ``graph()`` returned, or a scene of a
         film. It is not changed.
     path : optional
-        What to draw in, as `observe.paths.hops_of` takes it. Of a lookup, from
-        ``cluster.trace.of(Finished)``, lines run from the sender of each request to the
-        peer asked, colored by hop, with the order of asking; what did not answer is
-        dashed gray. Of a rumor, by its id or one of its events, from who told to who
-        heard. Of a window of messages, from sender to receiver, colored by time.
+        A path to overlay, in any form that `observe.paths.hops_of` accepts. For a
+        lookup, from ``cluster.trace.of(Finished)``, lines run from the sender of each
+        request to the queried peer, numbered in order and colored by hop; unanswered
+        requests are dashed gray. For a rumor, given by its id or one of its events,
+        they run from sender to receiver. For a window of messages they are colored by
+        time.
     layout : str or mapping, optional
         See `view.layout.places`; chosen by what the overlay is if not given.
     color_by, size_by : str or mapping
         ``in-degree``, ``degree``, ``load`` (messages so far), ``traffic`` (payload
         bytes so far), a number for each name, or of colors ``state``.
     source : str, optional
-        Name of the node that made the lookup; a `Record` says it itself.
+        Name of the node that made the lookup; not needed for a `Record`.
     trace : iterable of Record, optional
         Where the rest of a rumor's events is found; a cluster's own if not given.
     kinds : sequence of str, optional

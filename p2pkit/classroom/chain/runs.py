@@ -99,7 +99,7 @@ def propagation(
 ) -> list[float]:
     """Return after how many seconds each node has a new block.
 
-    Each has four peers 50 ms away, sends 100 kB/s, and has heard of the payments.
+    Each has four peers 50 ms away, sends 100 kB/s, and already has the transactions.
     """
     line = Link(latency=Constant(0.05), bandwidth=Bandwidth(100_000))
     net = Regtest(seed, line, compact=compact)
@@ -252,7 +252,7 @@ def eclipse(
 def fee_market(demand: float, blocks: int = 20, seed: int = 7) -> list[tuple[int, int]]:
     """Return the fee rate of each payment, and for how many blocks it has waited.
 
-    A block has room for ten; `demand` times as many are made during `blocks` blocks.
+    A block holds ten payments; `demand` times as many are made during `blocks` blocks.
     """
     net, rng = (
         Regtest(seed, max_block_bytes=2_550, halving_blocks=210_000),

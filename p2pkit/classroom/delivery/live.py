@@ -71,19 +71,20 @@ def show(
     seed: int = 7,
     **settings: Any,
 ) -> Show:
-    """Send a show from one source to all, and tell how that went.
+    """Stream from one source to all viewers, and return the measurements.
 
     Parameters
     ----------
     viewers : int or sequence of float
-        What each can send, in bytes/s; or how many, who can send three times `rate`.
+        Each viewer's upload rate in bytes/s; or a number of viewers, each with three
+        times `rate`.
     rate, seconds : int
-        Bytes a second of the show, and how long it lasts.
+        The stream's bytes per second, and its duration.
     source : float, optional
-        What the source can send; ten times `rate` if not given.
+        The source's upload rate. Default: ten times `rate`.
     failure : {"kill", "pause"}, optional
-        What befalls a random viewer halfway: its program ends, which closes its
-        connections; or it falls silent, as when its power is cut.
+        The fault injected into a random viewer halfway: a crash, which closes its
+        connections; or silence, as in a power failure.
     seed : int
         Same seed, same run.
     **settings

@@ -1,4 +1,4 @@
-"""Experiments among routers: who reaches whom, and what it costs to stay reachable."""
+"""NAT experiments: which nodes can reach each other, and the cost of keep-alives."""
 
 from __future__ import annotations
 

@@ -75,16 +75,15 @@ def rows(
     runs: int = 20,
     seed: int = 1,
 ) -> Iterator[Row]:
-    """Measure, and yield a row a quantity, as soon as it is known.
+    """Run the experiments, yielding one row per quantity as soon as it is measured.
 
-    `variant`: a variant of rumor mongering in words, such as ``pull-blind-counter``:
-    push, pull or push-pull; feedback or blind; counter or coin; noreset; inturn, for
-    sites that act one after the other and answer by what they know now. Or one of
-    ``rounds``, ``endgame``, ``averaging`` and ``naive``. All of the published ones if
-    not given. `sites`: how many; those of the papers if not given. `k`: the counter's
-    limit or the coin's odds; those of the tables if not given. `runs`, `seed`: runs
-    behind each value, at least 2, and the first one's seed. Raises `LabError` if a
-    variant has a word that means nothing.
+    `variant` names a kind of rumor mongering, such as ``pull-blind-counter``, from
+    these words: push, pull or push-pull; feedback or blind; counter or coin; noreset;
+    inturn (sites act one after another, on their current state). It may also be
+    ``rounds``, ``endgame``, ``averaging`` or ``naive``. `k` is the counter's limit or
+    the inverse of the coin's probability. `variant`, `sites` and `k` default to the
+    published values. `runs` is the number of runs per value, at least 2, and `seed`
+    that of the first. Raises `LabError` for an unknown word in `variant`.
     """
     published = chosen(None, [*TABLES, *OTHERS], runs)
     seeds = range(seed, seed + runs)

@@ -67,7 +67,7 @@ def rows(
     exponent: float = 1.0,
     seed: int = 7,
 ) -> Iterator[Row]:
-    """Measure, and yield a row a quantity, as soon as it is known.
+    """Run the experiments, yielding one row per quantity as soon as it is measured.
 
     Parameters
     ----------
@@ -82,17 +82,17 @@ def rows(
     ttl : int or sequence of int
         TTLs of the floods.
     runs : int, optional
-        Floods for each TTL, or searches for each value, at least 2; 16, 40 and 1000
-        if not given.
+        Floods for each TTL, or searches for each value, at least 2; 16, 40 and 1000 if
+        not given.
     replication : float or sequence of float
         Shares of the nodes that have the file that walks look for.
     late_s : float, optional
-        0 to let hits take their way home before walkers hear of them, see `compare`.
+        0 to make hits travel back before walkers stop, see `compare`.
     files, copies, exponent
-        How many files there are, how many a node holds on average, and the exponent
-        of their Zipf law, for strategies.
+        How many files there are, how many a node holds on average, and the exponent of
+        their Zipf law, for strategies.
     seed : int
-        Starts every generator.
+        The random seed.
 
     Raises
     ------

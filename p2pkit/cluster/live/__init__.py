@@ -1,1 +1,1 @@
-"""Live: what hosts tell while somebody watches, and the frames made of it."""
+"""Live frames: the changes that hosts report while a cluster is being watched."""

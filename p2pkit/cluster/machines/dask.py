@@ -46,19 +46,19 @@ class DaskLauncher:
     workers : int
         How many workers to wait for. All that are there by then are used.
     listen : str, optional
-        ``HOST`` or ``HOST:PORT`` of this machine, where hosts dial in; a free port at
+        ``HOST`` or ``HOST:PORT`` of this machine, that hosts connect to; a free port at
         the address that leads to the workers if not given.
     interface : str, optional
         The workers' interface at which nodes listen instead, such as ``ib0``.
     timeout_s : float
-        How long scheduler and workers may take to be there.
+        How long to wait for the scheduler and the workers.
     silence_s : float
         How long a machine may be silent before its nodes count as dead.
 
     Raises
     ------
     ClusterError, LocalProtocolError
-        If an argument makes no sense; the sentence says what would.
+        If an argument is invalid.
 
     Examples
     --------

@@ -22,16 +22,16 @@ MAX_AT_HOME, RENDEZVOUS_NODES = 250, 128
 
 
 class Router(NamedTuple):
-    """A router and the nodes that share it, for ``Cluster(routers=[...])``.
+    """A NAT and the nodes behind it, for ``Cluster(routers=[...])``.
 
     Parameters
     ----------
     kind : {"full-cone", "address-restricted", "port-restricted", "symmetric"}
-        Whom it lets in, see ``docs/routers.md``.
+        The NAT type, see ``docs/routers.md``.
     nodes : int or iterable of int
-        Who is behind it; they reach each other directly.
+        The nodes behind it, which reach each other directly.
     timeout_s : int
-        After how many seconds of silence it forgets a flow of UDP.
+        Idle seconds after which a UDP mapping expires.
     """
 
     kind: str

@@ -138,7 +138,7 @@ class Routers:
         return {(homes[home].outside, at[1]): seats[i].name for i, (home, at) in places}
 
     def open(self) -> None:
-        """Build the routers and tell the hosts, before the run seats its nodes."""
+        """Build the NATs and notify the hosts, before the nodes start."""
         run = self._run
         if self._folder is not None:
             self._build(self._folder)

@@ -1,8 +1,7 @@
-"""Packets: rings that the kernel fills, nodes' own taps, captures and their balance.
+"""Packet capture: kernel ring buffers, taps in the nodes, and packet accounting.
 
-`Packets` is what a notebook holds. It is loaded when it is asked for, because host
-processes import this room for its tap alone; what dissects packets with scapy stands in
-a folder of its own, ``layers/``.
+`Packets` is the entry point. It loads on first use, because host processes import this
+package only for its tap. The scapy dissectors are in ``layers/``.
 """
 
 from __future__ import annotations

@@ -83,7 +83,7 @@ class Packets:
         Raises
         ------
         CaptureError
-            If there is none of that name; the sentence names them all.
+            If there is none of that name; the message lists the samples.
         """
         return cls.open(path_of(name))
 
@@ -94,7 +94,7 @@ class Packets:
 
     @property
     def why(self) -> str:
-        """Why that source was used, as a sentence."""
+        """The reason why that capture method was used."""
         return self.note.why if self.note else "the file was made elsewhere"
 
     @property
@@ -104,7 +104,7 @@ class Packets:
         Raises
         ------
         CaptureError
-            If nobody counted, or the capture is still going on.
+            If the capture has no counts, or is still running.
         """
         if self.note is None:
             reason = (
@@ -294,7 +294,7 @@ class Packets:
         return wire.codec if wire is not None else None
 
     def film(self, step_s: float | None = None) -> Film:
-        """Return the capture as a film: who had talked to whom by when.
+        """Return the capture as a playable recording of the traffic between nodes.
 
         Parameters
         ----------
@@ -323,7 +323,7 @@ class Packets:
 
     @property
     def damage(self) -> str:
-        """What of the file could not be read, as a sentence; empty if all could."""
+        """A description of the unreadable part of the file; empty if there is none."""
         return self.records.damage
 
     @property

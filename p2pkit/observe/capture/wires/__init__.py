@@ -1,4 +1,4 @@
-"""Wires: what the bytes of each protocol look like to somebody outside.
+"""Wire formats: how to recognize each protocol's messages in captured bytes.
 
 ``wire`` defines a wire and finds that of a protocol. Each other module classifies the
 messages of one wire format in bulk; ``types`` does so for the kit's msgpack format.
