@@ -1,17 +1,15 @@
-"""Eclipse: hide a key from everybody, by being all that anybody finds beside it.
+"""Eclipse attack: hide a key by occupying all of the nodes closest to it.
 
-What it shows: a lookup ends at the k nodes nearest to the key, and believes them. If
-all of them lie, nothing is wrong with any honest node, and still nobody reads. Asked
-about the key, an Eclipse names its fellows and has no value; what is to be stored it
-takes, says thank you, and forgets. To all other questions it answers as it should, so
-nobody has a reason to drop it.
-A value that was stored before stays where it is until it expires: the attack needs no
-more than patience. With `all_keys` it lies about every key, wherever its id is: that
-is how a share of bad nodes on the way to a key is measured.
+What it shows: a lookup ends at the k nodes closest to the key, and trusts them. If all
+of them lie, reads fail although every honest node works. Queried for the key, an
+Eclipse returns other attackers and no value; it acknowledges stores and discards them.
+It answers all other queries correctly, so no node evicts it. A value stored earlier
+stays until it expires, so the attacker only has to wait. With `all_keys` it lies about
+every key, wherever its id is, which measures the effect of malicious nodes on lookup
+paths.
 Source: A. Singh et al., "Eclipse Attacks on Overlay Networks", INFOCOM 2006; M. Castro
 et al., "Secure routing for structured peer-to-peer overlay networks", OSDI 2002.
-Defense: ``kademlia/hardened.py``, against liars on the way too.
-Read first: ``sybil.py``.
+Defense: ``kademlia/hardened.py``, for both forms. Read first: ``sybil.py``.
 """
 
 from __future__ import annotations
@@ -55,7 +53,7 @@ class Eclipse(Sybil):
             self.peers.checks.noticed(Contact(message.sender_id, sender))
 
     def _lie(self, query: Answerable, key: int) -> m.Reply:
-        """Return an answer that leads to fellows, or thanks for what it forgets."""
+        """Return only other attackers, or acknowledge a store and discard it."""
         if isinstance(query, m.Put | m.AnnouncePeer):
             return m.Reply(query.tid, self.ctx.me.id)
         by_id = {one.id: one for one in self.fellows if one.id != query.sender_id}

@@ -1,8 +1,8 @@
-"""A crawler: it asks peer after peer whom they know, and reckons what it has missed.
+"""A crawler: it queries peers for their neighbors and estimates what it missed.
 
-No crawl sees everything. Some peers are not asked, or do not answer, and whoever is
-known to those alone is never named. But peers that did answer have told how many they
-are linked to, and so how likely it was that somebody names them. The rest is division.
+No crawl is complete. Some peers are not queried or do not respond, and a peer known
+only to those is never discovered. But responding peers report their degree, which gives
+the probability of being discovered and so an estimate of the total.
 """
 
 from __future__ import annotations
@@ -34,15 +34,14 @@ class Crawl:
     named: tuple[Address, ...]  # by anybody, those that answered included
 
     def size(self) -> float:
-        """Return how many peers there are, those that nobody named reckoned in.
+        """Estimate the number of peers, including undiscovered ones.
 
-        If a neighbor answers with chance p, a peer with d links is named unless none of
-        its neighbors does: with odds 1 - (1 - p)**d. So each stands for 1 / odds of its
-        kind. What p is those tell that were named: of their neighbors a share has
-        answered, which would be p, had not at least one of them had to.
+        If a neighbor responds with probability p, a peer of degree d is discovered with
+        probability q = 1 - (1 - p)**d, so it stands for 1 / q peers like it. We
+        estimate p from the share of a discovered peer's neighbors that responded,
+        corrected for the fact that at least one must have.
 
-        Links must go both ways, and whether a peer answers must not depend on how
-        many it has.
+        Links must be symmetric, and responding must not depend on a peer's degree.
 
         References
         ----------
@@ -67,7 +66,7 @@ class Crawl:
         return len(self.named) * fmean(1 / _odds(chance, links) for links in told)
 
     def graph(self) -> nx.Graph[str]:
-        """Return who is linked to whom, as far as it was told."""
+        """Return the graph of the links that peers reported."""
         graph: nx.Graph[str] = load("networkx", "view").Graph()
         graph.add_nodes_from(map(format_address, self.named))
         for peer, others in self.answers.items():
@@ -124,10 +123,10 @@ def _odds(chance: float, links: int) -> float:
 
 
 def _chance(told: Sequence[int], share: float) -> float:
-    """Return the chance that explains a share of neighbors that answered.
+    """Return the response probability that explains the observed share.
 
-    Among those that at least one neighbor has named, `chance / odds` is the share to
-    be expected; it grows with the chance, so halving intervals finds it.
+    Among discovered peers the expected share of responding neighbors is `chance /
+    odds`. It increases with the probability, so bisection finds it.
     """
     low, high = 1e-9, 1.0
     for _ in range(60):

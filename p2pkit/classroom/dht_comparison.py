@@ -1,8 +1,8 @@
-"""Two DHTs at the same work: what a lookup takes, what upkeep costs, what survives.
+"""Compare two DHTs on one workload: lookup cost, maintenance and resilience.
 
-Whatever has the verbs ``put``, ``get`` and ``lookup`` can be compared; nothing in here
-knows which protocol it runs. Time is virtual, and every datagram takes 10 ms, so a
-round trip is 20 ms and waiting is counted in round trips.
+Any protocol with the methods ``put``, ``get`` and ``lookup`` can be compared. Time is
+virtual and every datagram takes 10 ms, so a round trip is 20 ms; latency is counted in
+round trips.
 """
 
 from __future__ import annotations
@@ -57,21 +57,21 @@ def one_run(
     protocol : type
         The DHT.
     seed : int
-        Starts every generator; which nodes die and ask is the same for each protocol.
+        The random seed; which nodes die and ask is the same for each protocol.
     nodes, lookups : int
         How many; as many values are put, got, and random keys looked up.
     dead : float
-        Share of the nodes, 0 to 1, that die without goodbye before the first lookup.
+        Share of the nodes, 0 to 1, that crash before the first lookup.
     upkeep_s : float
-        Virtual seconds over which upkeep is measured while nobody asks anything.
+        Virtual seconds over which upkeep is measured without any lookups.
     settings : mapping, optional
         Settings by the name of the protocol, such as ``{"Chord": {"replicas": 8}}``.
 
     Returns
     -------
     dict
-        `contacts` a node knows; `upkeep_bytes` that a node sends a second at rest;
-        for a lookup `round_trips` (median), and `messages` and `bytes`, what the asker
+        `contacts` a node knows; `upkeep_bytes` that a node sends a second at rest; for
+        a lookup `round_trips` (median), and `messages` and `bytes`, what the originator
         sends and receives meanwhile, which in iterative lookups is all there is;
         `found`, the share of values that were got, and `get_round_trips` (median).
     """

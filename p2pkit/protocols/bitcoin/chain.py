@@ -1,8 +1,8 @@
-"""The rule of most work: of all valid branches, follow the one that cost most.
+"""Chain selection: of all valid branches, follow the one with the most work.
 
-What it shows: nobody is asked and nobody is counted, yet nodes that hold the same
-blocks choose the same chain, ties aside. The price is that no block is ever final.
-Source: Nakamoto 2008, section 5, which says "longest" and means this.
+What it shows: without any vote, nodes that hold the same blocks choose the same chain,
+ties aside. The price is that no block is ever final.
+Source: Nakamoto 2008, section 5, which calls this the "longest" chain.
 Read next: ``mempool.py``.
 """
 
@@ -34,7 +34,7 @@ class Chain:
         self.stale: dict[bytes, Entry] = {}  # all entries beside it
 
     def add(self, block: Block, now: float) -> Change:
-        """Take in a new block whose parent we have, or raise the rule it breaks."""
+        """Validate and add a block whose parent we have; raise if it breaks a rule."""
         parent, config = self.entries[block.header.parent], self.config
         entry = extend(parent, block.header, config)
         require(block.header.time <= now + MAX_AHEAD_S, "time-too-new")
@@ -81,7 +81,7 @@ class Chain:
         self.tip = self.best[-1]
 
     def forget(self, hashes: set[bytes]) -> None:
-        """Let go of some stale blocks, and of all that were built on them."""
+        """Drop some stale blocks and all their descendants."""
         for one in sorted(self.stale.values(), key=lambda one: one.height):
             if one.hash in hashes or one.header.parent not in self.entries:
                 del self.entries[one.hash], self.blocks[one.hash], self.stale[one.hash]

@@ -22,7 +22,7 @@ Choice = Callable[[Sequence[int], Sequence[int], Rng], int]
 
 
 def rarest_first(pieces: Sequence[int], copies: Sequence[int], rng: Rng) -> int:
-    """Return one of those that the fewest peers have."""
+    """Return a random piece among those that the fewest peers have."""
     fewest = min(copies[one] for one in pieces)
     return rng.choice([one for one in pieces if copies[one] == fewest])
 
@@ -57,11 +57,11 @@ class Begun:
 
 
 class Picker:
-    """What one peer still has to ask for.
+    """The blocks that one peer still has to request.
 
-    `lacking`: the pieces that are missing. `count`: how many pieces there are.
-    `blocks`: returns the requests that make up a piece. `choose`: how to pick the next
-    piece. `rng`: for chance. `copies`: how many neighbors have each piece.
+    `lacking` are the missing pieces, of `count` in all. `blocks` returns the requests
+    that make up a piece, and `choose` selects the next piece, using `rng`. `copies` is
+    the number of neighbors that have each piece.
     """
 
     def __init__(
@@ -80,12 +80,12 @@ class Picker:
         self.urgent: Sequence[int] = ()  # pieces that a player needs next, in order
 
     def next(self, peer: Neighbor) -> Request | None:
-        """Return what to ask a peer for; None if for nothing.
+        """Return the next block to request from a peer, or None.
 
-        What it has begun to send is finished first, and what others have left: only
-        whole pieces can be passed on. Then comes what it suggests, for it knows what it
-        has given to nobody yet. What comes from others is left to them while there is
-        anything else: a seeder's time is too dear for what many have.
+        First finish pieces that this peer began or that others abandoned, since only
+        complete pieces can be shared. Then take its suggestions: it knows which pieces
+        it has not yet sent to any peer. Pieces in progress with other peers come last,
+        because a seeder's bandwidth is wasted on what many peers have.
         """
         request = self._for_player(peer) or self._unfinished(peer, (peer, None))
         while request is None and peer.suggested and self.choose == "rarest-first":
@@ -115,7 +115,7 @@ class Picker:
     def _unfinished(
         self, peer: Neighbor, sources: tuple[Neighbor | None, ...] | None
     ) -> Request | None:
-        """Return a block of a piece that comes from one of these, or from anybody."""
+        """Return a block of a piece in progress with one of these peers, or any."""
         for index, piece in self.begun.items():
             is_fit = piece.free and (sources is None or piece.source in sources)
             if is_fit and self._may_send(peer, index):
@@ -129,16 +129,16 @@ class Picker:
         return piece.free.popitem()[0]
 
     def leave(self, peer: Neighbor) -> None:
-        """Hear that a peer sends no more for now: others finish what it has begun."""
+        """Note that a peer stopped sending, so that others finish its pieces."""
         for piece in self.begun.values():
             if piece.source is peer:
                 piece.source = None
 
     def _endgame(self, peer: Neighbor) -> Request | None:
-        """Return a block that another peer owes us, once all have been asked for.
+        """Return a block already requested from another peer (endgame mode).
 
-        At the end one slow peer would hold up everything, so whoever has nothing left
-        to do is asked as well.
+        Once all blocks are requested, one slow peer would delay completion, so idle
+        peers are asked as well.
         """
         if self.fresh or any(piece.free for piece in self.begun.values()):
             return None
@@ -152,10 +152,10 @@ class Picker:
         return self.rng.choice(list(self.begun[self.rng.choice(late)].missing))
 
     def give_back(self, request: Request) -> None:
-        """Hear that a block will not come from whom we have asked.
+        """Note that a requested block will not arrive.
 
-        A piece of which nothing is here is one to choose anew: by now many may have it,
-        and a seeder that is asked to finish it would send it twice.
+        A piece with no blocks yet goes back to selection: many peers may have it by
+        now, and a seeder asked to finish it would send it twice.
         """
         piece = self.begun.get(request.index)
         if piece is not None and request in piece.missing:
@@ -164,7 +164,7 @@ class Picker:
                 self.end(request.index, is_good=False)
 
     def take(self, request: Request) -> bool:
-        """Hear that a block is here; return whether it was missing."""
+        """Record a received block; return whether it was missing."""
         piece = self.begun.get(request.index)
         if piece is None or request not in piece.missing:
             return False
@@ -173,7 +173,7 @@ class Picker:
         return True
 
     def is_full(self, index: int) -> bool:
-        """Tell whether all blocks of a piece are here."""
+        """Return whether all blocks of a piece have arrived."""
         return index in self.begun and not self.begun[index].missing
 
     def end(self, index: int, *, is_good: bool) -> None:

@@ -1,10 +1,10 @@
-"""Replication: when to believe a stranger, and what to pay.
+"""Replication: when to accept an untrusted host's result, and what credit to give.
 
-What it shows: a vote makes wrong results rare, at several times the work. A record of
-each host buys most of that work back, for as long as hosts stay what they were.
+What it shows: voting makes wrong results rare, at several times the work. A reputation
+per host saves most of that work, as long as hosts keep their behavior.
 Source: L. Sarmenta, "Sabotage-Tolerance Mechanisms for Volunteer Computing Systems",
 2002 (m-first voting); BOINC's adaptive replication, with a fixed audit probability.
-Read next: ``scheduler.py`` hands out the copies, ``validator.py`` counts the votes.
+Read next: ``scheduler.py`` assigns the replicas, ``validator.py`` counts the votes.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def copies_needed(unit: Unit) -> int:
 def may_vote(
     host: Host, unit: Unit, hosts: dict[int, Host], config: BoincConfig
 ) -> bool:
-    """Tell whether a host would be a new voter, and one that rounds like the others."""
+    """Return whether a host would be a new voter that rounds like the others."""
     if unit.platform not in ("", host.platform) and unit.having("running", "returned"):
         # A unit moves to another platform only when its own has no voter left.
         alike = (one for one in hosts.values() if one.platform == unit.platform)
@@ -50,7 +50,7 @@ def may_vote(
 
 
 def would_speed_up(unit: Unit, now_s: float, ends_s: float) -> bool:
-    """Tell whether a backup copy that ends at `ends_s` would still be needed then.
+    """Return whether a backup copy that ends at `ends_s` would still be needed.
 
     A copy that is past its expected end is not counted on: its host is probably off.
     """
@@ -77,7 +77,7 @@ def quorum_for(host: Host, config: BoincConfig, rng: Rng) -> int:
     """Return the quorum of a unit whose first copy goes to this host."""
     is_trusted = (
         host.streak >= config.trust_after
-        # Who often errs has a lucky streak sooner or later: the whole record counts.
+        # An unreliable host eventually has a lucky streak, so its whole record counts.
         and host.confirmed >= config.trust_after * (1 + host.outvoted)
     )
     if config.adaptive and is_trusted and rng.random() >= config.audit_probability:
@@ -86,7 +86,7 @@ def quorum_for(host: Host, config: BoincConfig, rng: Rng) -> int:
 
 
 def is_hopeless(host: Host, config: BoincConfig) -> bool:
-    """Tell whether a host is mostly wrong; honest ones are outvoted now and then."""
+    """Return whether a host is mostly wrong; honest ones are sometimes outvoted."""
     return config.adaptive and host.outvoted - host.confirmed >= config.ban_after
 
 

@@ -50,8 +50,8 @@ class Position:
     def next_hops(self, key: int) -> tuple[list[Contact], list[Contact]]:
         """Return the contacts nearest before a key, and those that follow it.
 
-        None before it means that the first after it owns the key. Those after it, if
-        our list goes so far, are the way on when all before it are dead.
+        If none precedes it, the first that follows owns the key. The following ones, if
+        our successor list reaches them, are the fallback if all predecessors are dead.
         """
         ring, me, after = self.ring, self.me.id, self.successors
         if not after:

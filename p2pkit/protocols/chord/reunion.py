@@ -1,11 +1,11 @@
-"""Reunion: members that were lost sight of are looked for, so parted rings meet again.
+"""Ring merging: nodes probe lost members, so that rings rejoin after a partition.
 
-What it shows: the rules of Chord mend a ring, never two. After a partition each half
-has forgotten the other, and both are in order: nothing is left that would join them.
-So a node keeps the last addresses that fell out of its tables, and asks one of them
-from time to time who follows its own id, as if it joined there. Whoever is nearer than
-its successor is followed, once it has answered: the rule of stabilizing, so no place
-is skipped that was not skipped before. Node by node, two rings become one.
+What it shows: stabilization repairs one ring but never merges two. After a partition
+each half is a correct ring that has forgotten the other. So a node keeps the last
+addresses dropped from its tables, and periodically asks one of them for the successor
+of its own id, as if joining there. If that node is closer than its current successor
+and responds, it becomes the successor. This is the stabilization rule, so it skips no
+node that was not skipped before. Node by node, two rings become one.
 Source: T. Shafaat, A. Ghodsi and S. Haridi, "Dealing with Network Partitions in
 Structured Overlay Networks", Peer-to-Peer Networking and Applications 2(4), 2009: the
 passive list and the lookup of one's own id, without their flood of messages.
@@ -36,7 +36,7 @@ class Reunion:
         self.lost: dict[Address, None] = {}  # the oldest first
 
     def on_lost(self, address: Address) -> None:
-        """Hear that a peer does not answer; it counts if a table had it."""
+        """Note an unresponsive peer; remember it if it was in a table."""
         known = {edge.to.address for edge in self.host.neighbors()}
         if address not in known or address == self.host.ctx.me.address:
             return
@@ -48,10 +48,10 @@ class Reunion:
     def seek(
         self, position: Position, known: Sequence[Address], on_end: Callable[[], None]
     ) -> None:
-        """Ask one lost member for our place, and follow whoever is nearer there.
+        """Ask one lost member for our successor, and adopt it if it is closer.
 
-        It is forgotten once it leads to nobody new: then it is on our ring. Who has
-        lost everybody also asks those that it is `known` to have joined through.
+        The member is forgotten once it leads to no new node, since it is then on our
+        ring. A node that has lost all peers also tries its `known` bootstrap nodes.
         """
         alone = not position.successors and position.predecessor is None
         some = [*self.lost, *(known if alone else ())]

@@ -1,12 +1,11 @@
-"""Versions: which write replaces which, told by vector clocks.
+"""Versions: vector clocks decide which write replaces which.
 
 What it shows: a write replaces exactly what its client had read. Writes that did not
 know of each other stand side by side as *siblings*, until a client reads both and
 writes again. Each version is named by a *dot*: the replica that took it, and that
-replica's count. So two clients that write through one replica are told apart too.
+replica's count. So two clients that write through one replica are distinguished too.
 Source: G. DeCandia et al., "Dynamo", SOSP 2007, section 4.4; N. Preguiça et al.,
-"Dotted Version Vectors", 2010.
-Read next: ``quorum.py``.
+"Dotted Version Vectors", 2010. Read next: ``quorum.py``.
 
 >>> first = Siblings().write("a", b"milk", context=(), time_us=1)
 >>> here = first.write("a", b"milk, tea", first.clock, time_us=2)
@@ -82,7 +81,7 @@ def keep_siblings(a: Siblings, b: Siblings) -> Siblings:
 
 
 def keep_last(a: Siblings, b: Siblings) -> Siblings:
-    """Merge two states. The last writer wins, and the others are never told."""
+    """Merge two states: the last writer wins, and other writes are silently lost."""
     return Siblings(tuple(sorted(a.versions + b.versions, key=Version.rank)[-1:]))
 
 

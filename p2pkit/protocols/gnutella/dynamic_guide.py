@@ -1,19 +1,18 @@
-"""Dynamic querying: ask a few, guess how rare it is, and widen until enough was found.
+"""Dynamic querying: probe, estimate a file's popularity, and widen as needed.
 
-What it shows: a flood costs the same for what everybody has and for what one has. An
-ultrapeer that asks one neighbor after the other, each as far as its guess says, pays
-for what is common only what it needs; what is rare costs time instead.
+What it shows: a flood costs the same for a popular file as for a rare one. An ultrapeer
+that queries one neighbor at a time, with a TTL chosen from its estimate, spends few
+messages on popular files; rare files cost time instead.
 
-The guess: if so many files were found at so many ultrapeers and their leaves, as many
-more will be needed for the rest. Each neighbor left gets its share of those, which says
-how far the question goes there. Ways that meet make the guess too high, so the last
-neighbors may have to be asked as well.
+The estimate: the results per ultrapeer reached so far give the number of ultrapeers
+still needed. Each remaining neighbor gets a share of those, which sets its TTL.
+Overlapping paths make the estimate too high, so the last neighbors may have to be asked
+as well.
 
 A leaf of ours asks one of its ultrapeers to do this for it, and says how much is
-enough. Those of 2003 ask all of their ultrapeers, who do it for every question of a
-leaf; so do ours for leaves that nobody here wrote.
-Source: A. Fisk, "Gnutella Dynamic Query Protocol v0.1", LimeWire LLC (2003), with
-shorter waits. Read first: ``query_tables.py``.
+enough. Those of 2003 ask all of their ultrapeers, who do it for every query of a leaf;
+so do ours for third-party leaves. Source: A. Fisk, "Gnutella Dynamic Query Protocol
+v0.1", LimeWire LLC (2003), with shorter waits. Read first: ``query_tables.py``.
 """
 
 from __future__ import annotations
@@ -113,7 +112,7 @@ class Guide:
         router.ctx.after(self.guided.wait_s, self._widen)
 
     def _widen(self) -> None:
-        """Ask one more neighbor, as far as the guess says, until it is enough."""
+        """Query one more neighbor, with the estimated TTL, until hits suffice."""
         router, want = self.router, self.guided.want
         self._left = [link for link in self._left if link.is_open]
         is_over = self.leaf is not None and not self.leaf.is_open
@@ -128,7 +127,7 @@ class Guide:
         router.ctx.after(self.guided.wait_s, self._widen)
 
     def _is_known(self) -> bool:
-        """Whether whoever asked still waits, as far as we know."""
+        """Whether the originator is still waiting, as far as we know."""
         router, guid = self.router, self.query.guid
         is_ours = router.came_by.get(guid, self.query) is None
         return not is_ours or guid in router.asked
@@ -157,7 +156,7 @@ def reach(degree: int, ttl: int) -> int:
 # last hop it looks into their tables as well. So a question about rare words meets few.
 
 MAX_GUIDES = 256
-"""Questions that an ultrapeer guides at a time; the oldest makes room."""
+"""Maximum concurrent dynamic queries of an ultrapeer; the oldest is evicted."""
 
 
 class UltrapeerRouter(Router):

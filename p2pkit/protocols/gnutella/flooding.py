@@ -30,7 +30,7 @@ class Everybody(Course, frozen=True):
     """The course of a question that carries none: to all neighbors, by TTL."""
 
     def relay(self, router: Router, link: Link, query: Query, is_news: bool) -> None:
-        """Pass on what is news, if it may go on, to all but where it came from."""
+        """Forward a new query, if its TTL allows, to all neighbors but the sender."""
         if is_news and query.ttl > 1:
             router.send(router.onward(query, link), travelled(query))
 

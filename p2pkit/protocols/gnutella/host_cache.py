@@ -1,9 +1,9 @@
-"""Host cache: where else there are servents, as peers have said.
+"""Host cache: addresses of other servents, as reported by peers.
 
-Addresses come from ``X-Try`` headers, from Pongs and from whoever links to us. Any of
-them may be a lie. So the cache is small and forgets the oldest, one host has few places
-in it, what none can be is passed over, and others are only told of servents that have
-been linked to us: a lie spreads one link far.
+Addresses come from ``X-Try`` headers, Pongs and incoming links, and any of them may be
+false. So the cache is small, evicts the oldest entry, limits entries per host, and
+ignores impossible addresses. Only servents that we were linked to are advertised, so a
+false address spreads at most one hop.
 Source: RFC-Gnutella 0.6, section 2.1.
 """
 
@@ -26,8 +26,8 @@ DEFAULT_PORT = 6346
 class HostCache:
     """The addresses that a servent might try, the newest last.
 
-    `me`: our own, which is never kept. `max_per_host`: addresses of one host at most.
-    `limit`: addresses heard of, and addresses confirmed, at most.
+    `me`, our own address, is never kept. `max_per_host` limits the addresses of one
+    host. `limit` bounds both the reported and the confirmed addresses.
     """
 
     def __init__(
@@ -38,7 +38,7 @@ class HostCache:
         self._confirmed: Recent[Address, None] = Recent(limit)
 
     def add(self, address: Address) -> None:
-        """Keep an address that somebody has named."""
+        """Keep an address that a peer has reported."""
         if address == self.me or not is_possible(address):
             return
         if address in self._heard:

@@ -1,17 +1,15 @@
-"""Random walks: a few walkers look around, instead of everybody at once.
+"""Random walks: a few walkers search, instead of a flood to all nodes.
 
 What it shows: a walker costs one message a step, so what is found soon is cheap; k
 walkers take as many messages as one, in a k-th of the time. They are called off when
-enough was found: every few steps each asks at home whether it is still wanted, by a
-datagram straight to whoever asked. That costs two more messages each time, counted as
-`Vendor`.
+enough was found: every few steps each checks with the originator, by a direct datagram,
+whether to continue. That costs two more messages each time, counted as `Vendor`.
 
-A walker rides in a question that may cross one link, so each servent sends it on as
-new. One that does not know the extension answers, and the walk ends there.
-Source: C. Lv et al., "Search and Replication in Unstructured Peer-to-Peer Networks",
-ICS 2002, section 4.3; L. Adamic et al., "Search in Power-Law Networks", Phys. Rev. E
-64 (2001), for walks that prefer neighbors with many links.
-Read first: ``flooding.py``. Read next: ``rules.py``.
+A walker is a query with TTL 1, which each servent reissues. A servent that does not
+know the extension answers, and the walk ends there. Source: C. Lv et al., "Search and
+Replication in Unstructured Peer-to-Peer Networks", ICS 2002, section 4.3; L. Adamic et
+al., "Search in Power-Law Networks", Phys. Rev. E 64 (2001), for walks that prefer
+neighbors with many links. Read first: ``flooding.py``. Read next: ``rules.py``.
 """
 
 from __future__ import annotations

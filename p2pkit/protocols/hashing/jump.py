@@ -1,12 +1,11 @@
 """Jump consistent hashing: five lines, no memory, a nearly perfect balance.
 
 What it shows: think of the nodes as coming one by one. When the nth comes, each key
-jumps to it with odds 1/n. Instead of throwing a die at every arrival, throw one that
-says when the next jump is: so log(n) steps find where a key is in the end. The limit:
-nodes are numbers, and only the last can leave without others paying for it.
+jumps to it with probability 1/n. Instead of throwing a die at every arrival, throw one
+that says when the next jump is: so log(n) steps find where a key is in the end. The
+limit: nodes are numbers, and only the last can leave without others paying for it.
 Source: J. Lamping and E. Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm",
-2014, figure 1.
-Read next: ``maglev.py``, which trades memory for one step.
+2014, figure 1. Read next: ``maglev.py``, which trades memory for one step.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ def jump(key: int, buckets: int) -> int:
     key : int
         In ``[0, 2**64)``; need not look random.
     buckets : int
-        How many there are, at least 1.
+        Number of buckets, at least 1.
 
     Raises
     ------
@@ -64,9 +63,9 @@ class Jump(Placement):
     def remove(self, node: str) -> Self:
         """Return a placement in which the last node stands in for one that leaves.
 
-        Buckets have no names, only numbers, and the last is the only one that can
-        go. So the keys of two nodes move, not of one: those of `node` to the last,
-        and those that the last had to everybody.
+        Buckets have no names, only numbers, and the last is the only one that can go.
+        So the keys of two nodes move, not of one: those of `node` to the last, and
+        those of the last to all nodes.
         """
         self.without(node)  # says so if it is not there
         *rest, last = self.nodes

@@ -1,9 +1,9 @@
-"""Placement: which node holds a key, worked out by anybody and asked of nobody.
+"""Placement: any node computes which node holds a key, without a message.
 
-What it shows: the one question that five ways of hashing answer. Whoever knows the
-names of the nodes finds the owner of every key alone, with no table of keys at all;
-the ways differ in how evenly they share, and in what moves when a node comes or goes.
-Read next: ``modulo.py``, the obvious answer, and what is wrong with it.
+What it shows: the problem that five hashing schemes solve. The list of node names is
+enough to find the owner of every key, with no table of keys. The schemes differ in load
+balance, and in how many keys move when a node joins or leaves.
+Read next: ``modulo.py``, the obvious solution and its flaw.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class Placement(ABC):
         """Return the name of the node that holds `key`."""
 
     def with_nodes(self, nodes: Iterable[str]) -> Self:
-        """Return the same over other nodes; whoever has settings passes them on."""
+        """Return the same scheme over other nodes; subclasses keep their settings."""
         return type(self)(nodes)
 
     def add(self, node: str) -> Self:

@@ -1,11 +1,11 @@
 """Rendezvous hashing: every node draws a number for the key, and the highest holds it.
 
-What it shows: balance and least disruption without any structure. Take a node away
-and the others' numbers stand as they are, so only its own keys move, and they move to
-whoever was second. The price is that all n nodes draw for every key.
-Source: D. Thaler and C. Ravishankar, "Using Name-Based Mappings to Increase Hit
-Rates", IEEE/ACM Transactions on Networking 6 (1998), section III.
-Read next: ``jump.py``, which draws log(n) times and has other limits.
+What it shows: balance and least disruption without any structure. Take a node away and
+the others' numbers stand as they are, so only its own keys move, and they move to the
+node with the second-highest number. The price is that all n nodes draw for every key.
+Source: D. Thaler and C. Ravishankar, "Using Name-Based Mappings to Increase Hit Rates",
+IEEE/ACM Transactions on Networking 6 (1998), section III. Read next: ``jump.py``, which
+draws log(n) times and has other limits.
 """
 
 from __future__ import annotations

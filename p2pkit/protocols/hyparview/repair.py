@@ -1,13 +1,13 @@
-"""Repair: whoever loses a neighbor asks its spare peers, one after the other.
+"""Repair: a node that loses a neighbor tries the peers of its passive view in turn.
 
-What it shows: a broken stream tells of a death at once, so nobody sends heartbeats, and
-a node that has lost all but a few of its peers is linked again within a few round
-trips. A node with neighbors may be refused; one without must be taken, and whom it
-displaces will find another.
+What it shows: a broken connection signals a failure at once, so no heartbeats are
+needed, and a node that has lost most of its peers reconnects within a few round trips.
+A node with neighbors may be refused; an isolated one must be accepted, and the peer
+that it displaces finds another neighbor.
 Source: J. Leitao, J. Pereira, L. Rodrigues, "HyParView", DSN 2007, section 4.3.
-Differs: two nodes that ask each other at once accept; a place is held for a peer that
-has been asked; after some refusals we wait for other peers to come with a shuffle.
-A peer that hangs with its streams open is not noticed, as in the paper.
+Differences: two nodes that ask each other simultaneously both accept; a slot is
+reserved for a pending request; after several refusals we wait for a shuffle to bring
+new peers. As in the paper, a peer that hangs with its connections open is not detected.
 Read next: ``node.py``.
 """
 
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from p2pkit.protocols.hyparview.node import HyParView
 
 MAX_ASKED = 16
-"""Peers asked and not yet heard from: a forged walk must not make us call many."""
+"""Maximum pending requests: a forged walk must not make us contact many peers."""
 
 
 class Repair:
@@ -55,13 +55,13 @@ class Repair:
         self.node.links.send(peer, message)
 
     def begin(self) -> None:
-        """Look for neighbors afresh: who refused may have room by now."""
+        """Restart the search for neighbors: peers that refused may have a free slot."""
         self._tried.clear()
         self._refusals = 0
         self.seek()
 
     def seek(self) -> None:
-        """Ask a spare peer if there is room that no other request may fill."""
+        """Ask a passive peer, if a slot is free and not reserved by another request."""
         if not self.is_on or self.views.room <= len(self.asked):
             return
         spare = [one for one in self.views.passive if one not in self._tried]
@@ -80,7 +80,7 @@ class Repair:
         }
 
     def on_neighbor(self, peer: Address, message: Neighbor) -> None:
-        """Accept a neighbor if it has nobody else, or there is room for it."""
+        """Accept a neighbor if it is isolated or we have a free slot."""
         views = self.views
         free = views.room > len(self.asked) or (views.room > 0 and peer in self.asked)
         accepted = message.urgent or free or peer in views.active

@@ -62,7 +62,7 @@ def first_cut(data: bytes, size: int) -> int:
     least = size // SPREAD
     low = 2**32 // (size - least)  # one hash in ``size - least`` is below it
     lowest: list[tuple[int, int]] = []
-    for start in range(least, len(data), least):  # in steps, to hash little in vain
+    for start in range(least, len(data), least):  # in steps, to avoid wasted hashing
         hashes = gear_hashes(data[start - WINDOW_BYTES : start + least])
         if hashes.min() < low:
             return start + int((hashes < low).argmax())

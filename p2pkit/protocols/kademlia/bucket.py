@@ -1,10 +1,9 @@
 """k-bucket: up to k contacts at one range of distances, the long-lived ones kept.
 
-What it shows: whoever has been there long is likely to stay, so a bucket never throws
-out a contact that still answers. Newcomers wait in a replacement cache instead; an
-attacker cannot flush the table, and peers that flap do not get in.
-Source: "Kademlia", IPTPS 2002, sections 2.2 and 4.1.
-Read next: ``table.py``.
+What it shows: long-lived nodes are likely to stay, so a bucket never evicts a contact
+that still answers. Newcomers wait in a replacement cache instead; an attacker cannot
+flush the routing table, and peers that flap do not get in. Source: "Kademlia", IPTPS
+2002, sections 2.2 and 4.1. Read next: ``table.py``.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from p2pkit.core import Contact
 
 
 class Place(Enum):
-    """Where a peer that we heard from ended up."""
+    """Where the sender of a message was placed in a bucket."""
 
     NEW = "in the bucket, for the first time"
     KNOWN = "in the bucket already"
@@ -29,7 +28,7 @@ NEW, KNOWN, WAITING, REFUSED = Place
 
 
 class Entry(Struct, gc=False):
-    """A contact in a bucket: when it was last heard from, and what it missed since."""
+    """A contact in a bucket, with its last-seen time and failed requests since."""
 
     contact: Contact
     heard_s: float
@@ -37,10 +36,10 @@ class Entry(Struct, gc=False):
 
 
 class KBucket:
-    """Contacts at one range of distances, least recently heard from first.
+    """Contacts in one range of distances, least recently seen first.
 
-    `k`: how many contacts, and how many replacements, it holds at most. `now`: seconds
-    of the run, for the age of the bucket.
+    `k` is the maximum number of contacts, and of replacements. `now` is the time of
+    creation, in seconds of the run.
     """
 
     __slots__ = ("entries", "k", "replacements", "touched_s")
@@ -62,11 +61,11 @@ class KBucket:
         return not any(entry.misses for entry in self.entries.values())
 
     def heard(self, contact: Contact, now: float) -> Place:
-        """Take note that a peer answered us.
+        """Record a response from a peer.
 
-        A peer already in moves to the end of the line. The same id from another
-        address is not believed: the contact we know would have to fail first. A
-        newcomer takes the place of a contact in doubt, if there is one.
+        A known contact becomes the most recently seen. The same id from another
+        address is ignored until the known contact fails. A new contact replaces an
+        unresponsive one, if there is one.
         """
         entry = self.entries.get(contact.id)
         if entry is not None:
@@ -94,9 +93,9 @@ class KBucket:
         self.entries[node_id] = entry
 
     def missed(self, node_id: int, max_misses: int) -> bool:
-        """Count a request that a contact let fail; tell whether the contact is gone.
+        """Count a contact's failed request; return whether the contact was evicted.
 
-        It goes when another is waiting for its place, or after `max_misses`.
+        It is evicted if a replacement is waiting, or after `max_misses`.
         """
         self.replacements.pop(node_id, None)
         entry = self.entries.get(node_id)
@@ -110,7 +109,7 @@ class KBucket:
         return True
 
     def fill(self) -> None:
-        """Let replacements in while there is room, the most recently heard first."""
+        """Fill free slots with replacements, the most recently seen first."""
         while self.replacements and not self.full:
             node_id, entry = self.replacements.popitem()
             self.entries[node_id] = entry
@@ -128,5 +127,5 @@ class KBucket:
         return [e.contact for e in self.entries.values() if not (e.misses or e is out)]
 
     def oldest(self) -> Entry | None:
-        """Return the contact heard from least recently; None in an empty bucket."""
+        """Return the least recently seen contact; None in an empty bucket."""
         return next(iter(self.entries.values()), None)

@@ -86,13 +86,13 @@ class Lookup:
         self._forget_farthest()
 
     def step(self, now: float) -> list[Candidate]:
-        """Return whom to ask now; an empty list and `done` when the walk has ended."""
+        """Return the peers to query now; empty, with `done` set, at the end."""
         ask: list[Candidate] = []
         self.done = True
         for candidate in self._top():
             if candidate.state is HEARD:
                 if len(self.asked) == self.limit:
-                    continue  # somebody leads us on
+                    continue  # the limit stops endless referrals by a malicious peer
                 if self.in_flight < self.alpha:
                     candidate.state, candidate.asked_s = ASKED, now
                     self.in_flight += 1
@@ -103,19 +103,19 @@ class Lookup:
         return ask
 
     def on_reply(self, peer: Candidate, named: Sequence[Contact], now: float) -> None:
-        """Hear that a peer answered, and which contacts it named."""
+        """Record a peer's response and the contacts that it returned."""
         self._leave_slot(peer)
         named = named[: 2 * self.k]  # nobody may crowd out what others named
         peer.state, peer.ended_s, peer.named = ANSWERED, now, named
         self.add(named, peer.hop + 1)
 
     def on_slow(self, peer: Candidate) -> None:
-        """Hear that a peer is late: another one may be asked meanwhile."""
+        """Record that a peer is slow, so that another may be queried meanwhile."""
         self._leave_slot(peer)
         peer.state = SLOW
 
     def on_failure(self, peer: Candidate, now: float) -> None:
-        """Hear that a peer did not answer in time, or refused."""
+        """Record that a peer timed out or refused."""
         self._leave_slot(peer)
         peer.state, peer.ended_s = FAILED, now
 

@@ -56,11 +56,11 @@ class RoutingTable:
         return neighborhood(self.own, index) if last else branch(self.own, index)
 
     def has_room(self, bucket: KBucket) -> bool:
-        """Tell whether a bucket would let a newcomer in: it has room, or it splits."""
+        """Return whether a bucket can take a new contact: it is not full, or splits."""
         return len(bucket.entries) < self.k or bucket is self.buckets[-1]
 
     def would_take(self, contact: Contact) -> bool:
-        """Tell whether a peer that we do not know would come in, if it answered."""
+        """Return whether an unknown peer would be added if it responded."""
         return self.has_room(self.bucket(contact.id))
 
     def heard(self, contact: Contact, now: float) -> Place:
@@ -72,7 +72,7 @@ class RoutingTable:
         return bucket.heard(contact, now)
 
     def missed(self, node_id: int) -> bool:
-        """Count a request that a contact let fail; tell whether the contact is gone."""
+        """Count a contact's failed request; return whether the contact was evicted."""
         return self.bucket(node_id).missed(node_id, self.max_misses)
 
     def closest(self, target: int, count: int, but: int = -1) -> list[Contact]:

@@ -1,4 +1,4 @@
-"""Interest: how a site judges, once a round, whether a rumor is still worth telling.
+"""Loss of interest: once per round, a site decides whether to keep spreading a rumor.
 
 Source: Demers et al., section 1.4: blind or feedback, counter or coin.
 Read first: ``mongering.py``.
@@ -16,10 +16,10 @@ MAX_WAITING = 1024
 
 
 class Hot:
-    """A rumor that is told, and what its tellings of this round have come to.
+    """A hot rumor, one that is still being spread, with this round's feedback.
 
-    `tell`: what is said. `since`: the round in which it was learned; it is told from
-    the next one on.
+    `tell` is the message. `since` is the round in which it was learned; spreading
+    starts in the next one.
     """
 
     __slots__ = ("count", "since", "tell", "told", "useful", "useless", "waiting")
@@ -32,7 +32,7 @@ class Hot:
         self.waiting: dict[Address, int] = {}  # tellings not answered yet
 
     def on_told(self, peer: Address) -> None:
-        """Note that a peer was told."""
+        """Note that the rumor was sent to a peer."""
         self.told = True
         if len(self.waiting) >= MAX_WAITING:
             del self.waiting[next(iter(self.waiting))]
@@ -54,10 +54,11 @@ class Hot:
     def cools(
         self, config: RumorConfig, number: int, draw: Callable[[], float]
     ) -> bool:
-        """Judge the last round; return whether it is to be told no more.
+        """Evaluate the last round; return whether to stop spreading the rumor.
 
-        All peers of a round are one contact, useful if it was to one of them: the
-        paper says so of pull, and push has one peer in a round.
+        All peers of a round count as one contact, which was useful if any of them
+        needed the rumor. The paper defines pull this way, and push has one peer per
+        round.
         """
         useful, useless, told = self.useful, self.useless, self.told
         self.useful, self.useless, self.told = 0, 0, False

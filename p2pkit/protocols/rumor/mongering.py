@@ -1,11 +1,11 @@
-"""Rumor mongering: keep telling the news until it stops being news.
+"""Rumor mongering: keep spreading a rumor until peers already know it.
 
-What it shows: a few tellings a site reach almost everyone, then silence; how few stay
-untold depends on who calls whom, and on what makes a teller lose interest.
-Source: Demers et al., "Epidemic Algorithms for Replicated Database Maintenance",
-PODC 1987, section 1.4, complex epidemics. Simplified: each rumor travels alone.
-Read next: ``interest.py``; then ``naive.py``, the careless twin, and the
-``anti_entropy`` package, which reaches the rest.
+What it shows: a few messages per site reach almost all sites, and then traffic stops.
+The residue depends on push or pull, and on when a site loses interest. Source: Demers
+et al., "Epidemic Algorithms for Replicated Database Maintenance", PODC 1987, section
+1.4, complex epidemics. Simplified: each rumor travels alone. Read next:
+``interest.py``; then ``naive.py``, the naive version, and the ``anti_entropy`` package,
+which reaches the rest.
 """
 
 from __future__ import annotations
@@ -103,7 +103,7 @@ class Rumor(Rounds):
                 self._tell(peer, number)
 
     def _tell(self, peer: Address, number: int) -> None:
-        """Tell all that is hot, but for what was learned in this very round."""
+        """Send all hot rumors, except those learned in this round."""
         for hot in self.hot.values():
             if hot.since < number:
                 hot.on_told(peer)

@@ -71,7 +71,7 @@ def decode(fragments: Mapping[int, bytes], k: int, size: int) -> bytes:
 
 
 def split(data: bytes, k: int) -> list[bytes]:
-    """Cut data into k pieces of one length, filled up with zeros."""
+    """Split data into k pieces of equal length, padded with zeros."""
     step = fragment_bytes(len(data), k)
     return [data[i * step : (i + 1) * step].ljust(step, b"\0") for i in range(k)]
 

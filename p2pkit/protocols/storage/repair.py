@@ -61,7 +61,7 @@ class Repair:
             self.stuck[key] = None
 
     def hand_off(self, key: bytes) -> Task[None]:
-        """Give our fragment to a member: we are retired, and nobody asks us for it."""
+        """Hand our fragment to a member: a retired node gets no more requests."""
         holders = Holders(self.members, self.config, key)
         yield from holders.find(wanted=self.config.n, needed=0)
         ours, placed = self.disk.fragments.get(key), holders.answers.values()

@@ -1,10 +1,10 @@
-"""The failure detector: one probe a period, helpers before any suspicion.
+"""The failure detector: one probe per period, and indirect probes before suspicion.
 
 What it shows: each node probes one other in each period, whatever the size of the
-cluster, so its load is constant; and a member that died is found by somebody after
-e / (e - 1) = 1.58 periods on average, whatever the size of the cluster.
-Source: SWIM, sections 3.1 and 4.3; Lifeguard, sections IV.A and IV.C.
-Read first: ``node.py``, ``health.py``. Read next: ``healing.py``.
+cluster, so its load is constant; and a member that died is first detected after e / (e
+- 1) = 1.58 periods on average, whatever the size of the cluster. Source: SWIM, sections
+3.1 and 4.3; Lifeguard, sections IV.A and IV.C. Read first: ``node.py``, ``health.py``.
+Read next: ``healing.py``.
 """
 
 from __future__ import annotations
@@ -40,17 +40,17 @@ class Detector:
         self.timers: dict[str, Timer] = {}
 
     def start(self) -> None:
-        """Begin, at a time that chance picks, so that nodes are not in step."""
+        """Start at a random time, so that nodes do not probe in step."""
         rng, config = self.node.ctx.rng, self.node.config
         self._after("period", rng.uniform(0.0, config.probe_s), self._on_period)
 
     def stop(self) -> None:
-        """Probe nobody any more."""
+        """Stop probing."""
         for timer in self.timers.values():
             timer.cancel()
 
     def next_member(self) -> Member | None:
-        """Return whose turn it is; None if nobody is up."""
+        """Return the next member to probe; None if no member is up."""
         order, rng = self.node.members.order, self.node.ctx.rng
         if not self.node.members.up:
             return None
@@ -111,7 +111,7 @@ class Detector:
             node.gossip.send(helper.address, asked)
 
     def _conclude(self, probe: Probe) -> None:
-        """Suspect whom no answer came from, and learn about our own health."""
+        """Suspect a member that did not respond, and update our local health."""
         node, member = self.node, probe.member
         node.pings.forget(probe.seq)
         if probe.is_answered:

@@ -53,7 +53,7 @@ class Trust:
         return self.release.version if self.release else 0
 
     def take(self, peer: Address, release: Release) -> bool:
-        """Go by a release if it is the publisher's and newer; return whether so."""
+        """Adopt a newer release signed by the publisher; return whether we did."""
         if not self.key or release == self.release:
             return False
         if not self.is_signed(release):
