@@ -43,6 +43,5 @@ DESCRIPTIONS = {
         ),
         tables=_tables,
         colors=("Gossip", "IHave", "Graft", "Prune"),
-        layout="force",
     )
 }

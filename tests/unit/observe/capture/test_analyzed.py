@@ -57,7 +57,7 @@ def test_the_note_says_who_is_who_and_what_they_speak(
 
 def test_a_class_can_be_named_where_the_note_does_not_know_it(tmp_path: Path) -> None:
     packets = captured(tmp_path, b"junk", "__main__.OfACell")
-    assert packets.table().protocol.tolist() == ["p2pkit"]
+    assert packets.table().protocol.tolist() == ["unknown"]
 
     packets.protocol = NaiveGossip
 
