@@ -3,6 +3,7 @@
 import json
 import random
 import sys
+from contextlib import redirect_stdout
 
 from p2pkit import Cluster, DaskLauncher
 from p2pkit.protocols import Kademlia
@@ -11,8 +12,8 @@ NODES, LOOKUPS = 200, 1000
 
 
 def report(**figures):
-    sys.stdout.write(json.dumps(figures) + "\n")
-    sys.stdout.flush()
+    sys.__stdout__.write(json.dumps(figures) + "\n")
+    sys.__stdout__.flush()
 
 
 def alive(cluster):
@@ -47,4 +48,5 @@ def main():
 
 
 if __name__ == "__main__":
-    main()
+    with redirect_stdout(sys.stderr):  # a capture prints its summary
+        main()

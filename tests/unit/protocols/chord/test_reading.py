@@ -19,7 +19,7 @@ def test_every_page_and_part_that_the_first_page_names_can_be_shown():
 def test_every_page_is_named_on_the_first():
     pages = {path.stem for path in Path(room.__file__).parent.glob("*.py")}
 
-    assert pages - {"__init__", "description"} == {page for page, _ in TABLE}
+    assert pages - {"__init__"} == {page for page, _ in TABLE}
 
 
 def test_the_naive_page_has_all_of_the_figures_side_by_side():
