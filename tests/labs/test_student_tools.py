@@ -114,3 +114,21 @@ def test_doing_nothing_gets_no_score(slug: str, base: str) -> None:
 
     assert score.value is None
     assert repr(score).startswith("No score")
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "return next(calls) % 4 == 0",
+        "return right(leaf, index + 2 ** len(path) * (index < 0), path, root)",
+        "return bool(path) and right(leaf, index, path, root)",
+    ],
+    ids=["counts its calls", "accepts a negative index", "fails on one leaf"],
+)
+def test_a_wrong_merkle_proof_check_loses_points(body: str) -> None:
+    wrong = (
+        "right, calls = check_proof, iter(range(10_000))\n"
+        f"def check_proof(leaf, index, path, root): {body}"
+    )
+
+    assert solved("lab10_chain", wrong).check("1.2") < 12

@@ -23,7 +23,9 @@ from p2pkit.classroom.labs.lab6_bandwidth.wire import (
     HEADER_BYTES,
     SPEC,
     Config,
+    Digest,
     Readings,
+    Versions,
     wire_bytes,
 )
 from p2pkit.core import LabError, Rng, topologies
@@ -36,6 +38,7 @@ from p2pkit.harness import (
     Chart,
     Curve,
     Finding,
+    OneNode,
     Run,
     Scenario,
     StudentError,
@@ -43,6 +46,7 @@ from p2pkit.harness import (
     Verdict,
     apart,
     ask,
+    listed,
     play_on_sockets,
     play_whole,
     require_whole,
@@ -640,8 +644,38 @@ def costs(subject: Subject, case: Case) -> Verdict:
         f"{wire:,.0f} bytes a run" if there else "values do not arrive",
         "what is in most of your datagrams? Headers of 42 bytes count as well",
     )
-    last = runs[-1]
-    return Verdict((finding,), last.scenario.seed, last.last_events())
+    findings, last = essential((finding, _exchange(thrifty, case)), 0), runs[-1]
+    return Verdict(findings, last.scenario.seed, last.last_events())
+
+
+def _exchange(thrifty: type[Any], case: Case) -> Finding:
+    """Judge the replies to Versions, unless the design does not use that message."""
+    node, wrong = OneNode(thrifty, Config(), 3, case.seed), ""
+    node.hear(0, Readings(((1, 1, b"a"), (2, 2, b"b"), (3, 1, b"c"))))
+    ours = (1, 1), (2, 2), (3, 1)
+    uses_versions = Versions(ours) in [
+        x.message for x in node.hear(1, Digest(bytes(8)))
+    ]
+    replies: dict[tuple[tuple[int, int], ...], list[Any]] = {
+        ours: [],
+        ((1, 1), (2, 1)): [[2, 3]],
+        ((1, 2), *ours[1:]): ["Versions"],
+        (*ours, (4, 1)): ["Versions"],
+    }
+    for theirs, right in replies.items() if uses_versions else ():
+        said = node.hear(1, Versions(theirs))
+        got = [
+            sorted(item[0] for item in x.message.items)
+            if isinstance(x.message, Readings) else type(x.message).__name__
+            for x in said
+        ]  # fmt: skip
+        if got != right:
+            wrong = f"with versions {ours}, for {theirs}: {listed(said, node)}"
+    return ask(
+        "a reply to Versions has what is needed, and nothing else", not wrong,
+        "the readings that the peer lacks; Versions only if the peer has newer ones",
+        wrong, "a missing station has version 0; send no empty message", 0.2,
+    )  # fmt: skip
 
 
 def law(case: Case) -> float:
