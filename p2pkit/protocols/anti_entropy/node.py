@@ -35,7 +35,7 @@ ASKED = 8
 
 
 class AntiEntropy(Rounds):
-    """One node, and its copy of all data."""
+    """A replica that converges with its peers by anti-entropy gossip."""
 
     codec: ClassVar[MsgpackCodec] = MsgpackCodec(Summary, Digest, Want, Versions)
     Config = AntiEntropyConfig
@@ -52,7 +52,7 @@ class AntiEntropy(Rounds):
         self.asked: list[Address] = []
 
     def put(self, key: bytes, value: bytes) -> None:
-        """Write a value, in place of all that stand here under its key."""
+        """Write a value, replacing all versions of its key at this node."""
         self._write(key, value)
 
     def delete(self, key: bytes) -> None:
@@ -60,12 +60,12 @@ class AntiEntropy(Rounds):
         self._write(key, None)
 
     def get(self, key: bytes) -> tuple[bytes, ...]:
-        """Return the values that stand: none, one, or several of a disagreement."""
+        """Return a key's values: none, one, or several concurrent siblings."""
         values = (one.value for one in self.store.standing.get(key, ()))
         return tuple(value for value in values if value is not None)
 
     def inspect(self) -> dict[str, Any]:
-        """Return the values that stand, by key in hexadecimal; deleted ones too."""
+        """Return the values by key in hexadecimal, including deleted keys."""
         return {
             "data": {
                 key.hex(): [version.value for version in standing]
@@ -74,11 +74,11 @@ class AntiEntropy(Rounds):
         }
 
     def save(self) -> bytes:
-        """Keep everything."""
+        """Return the whole store, for a restart."""
         return self.store.save()
 
     def restore(self, saved: bytes) -> None:
-        """Take up what `save` returned."""
+        """Load what `save` returned."""
         self.store.restore(saved)
 
     def receive(self, sender: Address, message: Any) -> None:

@@ -86,7 +86,7 @@ class Store:
         return encode((self.writer, list(self.versions(self.standing))))
 
     def restore(self, saved: bytes) -> None:
-        """Take up what `save` returned."""
+        """Load what `save` returned."""
         self.writer, held = msgpack.decode(saved, type=Disk)
         for key, version in held:
             self.take(key, version)

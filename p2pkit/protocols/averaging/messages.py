@@ -66,7 +66,7 @@ class PairwiseConfig(RoundsConfig, frozen=True, kw_only=True):
 
 
 class PushSumConfig(RoundsConfig, frozen=True, kw_only=True):
-    """When a node sends a half; nothing else can be set."""
+    """Settings of push-sum: only the timing of rounds."""
 
 
 def require_number(value: float) -> float:

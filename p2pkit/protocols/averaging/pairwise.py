@@ -45,7 +45,7 @@ class Pending(Struct):
 
 
 class PairwiseAveraging(Rounds):
-    """One node and its value."""
+    """A node that estimates the global mean by averaging with one peer at a time."""
 
     codec: ClassVar[MsgpackCodec] = MsgpackCodec(Offer, Settle)
     Config = PairwiseConfig
@@ -66,7 +66,7 @@ class PairwiseAveraging(Rounds):
         self.own = float(value)
 
     def estimate(self) -> float:
-        """Return the mean of all values, as far as it is known here."""
+        """Return this node's estimate of the mean of all values."""
         return self.value
 
     def inspect(self) -> dict[str, Any]:
@@ -78,7 +78,7 @@ class PairwiseAveraging(Rounds):
         return msgpack.encode((self.own, self.value))
 
     def restore(self, saved: bytes) -> None:
-        """Take up what `save` returned."""
+        """Load what `save` returned."""
         self.own, self.value = msgpack.decode(saved, type=tuple[float, float])
 
     def bootstrap(self, contacts: Any) -> Operation[None]:
@@ -96,7 +96,7 @@ class PairwiseAveraging(Rounds):
             self._on_settle(sender, message)
 
     def on_round(self) -> None:
-        """Make an offer; first again the one that was not settled."""
+        """Send an offer, first repeating any that was not settled."""
         pending = self.pending
         if pending is None or pending.resends >= self.config.resends:
             peer = self._partner()

@@ -23,7 +23,7 @@ from p2pkit.protocols.fixed_view import Rounds
 
 
 class PushSum(Rounds):
-    """One node: a sum, its weight, and the mean as their quotient."""
+    """A push-sum node: it estimates the global mean as its sum over its weight."""
 
     codec: ClassVar[MsgpackCodec] = MsgpackCodec(Share)
     Config = PushSumConfig
@@ -39,7 +39,7 @@ class PushSum(Rounds):
         self.own = float(value)
 
     def estimate(self) -> float:
-        """Return the mean of all values, as far as it is known here."""
+        """Return this node's estimate of the mean of all values."""
         return self.sum / self.weight
 
     def inspect(self) -> dict[str, Any]:
@@ -51,7 +51,7 @@ class PushSum(Rounds):
         return msgpack.encode((self.own, self.sum, self.weight))
 
     def restore(self, saved: bytes) -> None:
-        """Take up what `save` returned."""
+        """Load what `save` returned."""
         kept = msgpack.decode(saved, type=tuple[float, float, float])
         self.own, self.sum, self.weight = kept
 

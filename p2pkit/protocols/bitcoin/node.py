@@ -60,7 +60,7 @@ class Bitcoin(core.Protocol):
         return Wallet(name, fork_id=self.config.fork_id)
 
     def mine(self, blocks: int = 1) -> Operation[Tip]:
-        """Mine blocks now; ends with the new tip when a peer, if any, has taken it."""
+        """Mine blocks; resolves to the new tip once a peer, if any, accepts it."""
         operation = Operation[Tip]("mine")
         self.miner.mine(blocks, operation)
         return operation
@@ -70,7 +70,7 @@ class Bitcoin(core.Protocol):
         self.miner.pace(seconds)
 
     def pay(self, to: str, satoshis: int, fee_rate: int = 10) -> Operation[str]:
-        """Pay to an address; ends with the txid when a peer, if any, has taken it."""
+        """Pay an address; resolves to the txid once a peer, if any, accepts it."""
         own, operation = self.mempool.spendable(self.wallet.lock), Operation[str]("pay")
         tx = self.wallet.pay(own, Output(satoshis, lock_of(to)), fee_rate)
         self.relay.submit(tx)
@@ -91,14 +91,14 @@ class Bitcoin(core.Protocol):
         return self.wallet.address
 
     def confirmations(self, txid: str) -> int:
-        """Return how deep a transaction lies in the best chain; 0 if it is not in."""
+        """Return a transaction's depth in the best chain; 0 if it is not included."""
         if not re.fullmatch("[0-9a-fA-F]{64}", txid):
             reason = f"{core.brief(txid)} is no txid: give what pay has returned"
             raise core.LocalProtocolError(reason)
         return self.chain.confirmations(bytes.fromhex(txid)[::-1])
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
-        """Link to some nodes for good; ends when we have caught up with them."""
+        """Connect to permanent peers; completes when we have caught up with them."""
         return self.joining.join(contacts)
 
     def on_connected(self, stream: Address) -> None:
@@ -109,7 +109,7 @@ class Bitcoin(core.Protocol):
         self.joining.on_closed(stream)
 
     def receive(self, stream: Address, message: Any) -> None:
-        """Handle one message; who breaks a rule loses the connection."""
+        """Handle one message; a peer that breaks a rule is disconnected."""
         peer = self.peers.ready.get(stream)
         try:
             if peer is None:

@@ -23,7 +23,7 @@ AHEAD_BYTES, AHEAD_PIECES = 1 << 20, 4
 
 
 class PieceVerified(Event, frozen=True):
-    """A piece is here and its hash is right; `missing` others are not here yet."""
+    """A piece arrived and passed its hash check; `missing` pieces remain."""
 
     index: int
     missing: int

@@ -32,7 +32,7 @@ MOST_PEERS = 500
 
 
 class BitTorrentConfig(Settings, frozen=True, kw_only=True):
-    """What can be set."""
+    """Settings of a BitTorrent peer."""
 
     # Which piece to begin next: ``rarest-first``, ``random``, or ``in-order`` for who
     # watches while it comes

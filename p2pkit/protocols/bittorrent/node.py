@@ -126,13 +126,13 @@ class BitTorrent(Protocol):
         return metainfo.magnet([self.ctx.me.address])
 
     def fetch(self, magnet: str) -> Operation[bytes]:
-        """Get content into memory by its magnet link, and seed it from then on."""
+        """Download content into memory by its magnet link, then seed it."""
         operation: Operation[bytes] = Operation("fetch", began_s=self.ctx.now())
         self.learn(Magnet.read(magnet)).then(partial(self._fetch, operation))
         return operation
 
     def learn(self, magnet: Magnet) -> Operation[Metainfo]:
-        """Meet the peers of a torrent, and ask them what it is about."""
+        """Connect to the peers of a torrent and fetch its metadata."""
         self._begin(magnet, b"")
         self.meet(magnet.peers)
         return self.learned
@@ -140,16 +140,16 @@ class BitTorrent(Protocol):
     def take_part(
         self, metainfo: Metainfo, store: Store, pieces: int = 0
     ) -> Operation[int]:
-        """Get what a store lacks, and give what it has; ends when it has all.
+        """Download what a store lacks and upload what it has, until it is complete.
 
         Parameters
         ----------
         metainfo : Metainfo
-            What the torrent is about.
+            The torrent's metadata.
         store : Store
-            Where its content is, or is to be.
+            Where the content is stored.
         pieces : int
-            Those that are there and verified: bit i stands for piece i.
+            A bitmask of the verified pieces: bit i stands for piece i.
 
         Raises
         ------
@@ -173,7 +173,7 @@ class BitTorrent(Protocol):
         return self.complete
 
     def seek(self, *places: int) -> None:
-        """Fetch in order from these bytes on, for players; with none, as before."""
+        """Download in order from these offsets, for players; with none, stop that."""
         if self.exchange is None or any(at < 0 for at in places):
             reason = "seek takes bytes from 0 up, of a torrent that is being fetched"
             raise LocalProtocolError(reason)
@@ -218,7 +218,7 @@ class BitTorrent(Protocol):
         return super().bootstrap(contacts)
 
     def waits_for(self) -> str:
-        """Say what we wait for; empty while blocks come, and when all are here."""
+        """Return why the download is stalled; empty if it is not."""
         if self.complete.done:
             return ""
         if self.metadata is None:
@@ -386,14 +386,14 @@ class BitTorrent(Protocol):
                 self.ctx.connect(address)
 
     def ban(self, peer: Neighbor) -> None:
-        """Leave a peer that sends what is false, and do not come back."""
+        """Disconnect a peer that sent corrupt data, and never reconnect."""
         self._banned.put(peer.peer_id, None)
         if peer.address is not None:
             self._banned.put(peer.address, None)
         self.drop(peer)
 
     def drop(self, peer: Neighbor) -> None:
-        """Leave a peer."""
+        """Disconnect a peer."""
         if self.peers.get(peer.stream) is peer:
             del self.peers[peer.stream]
             self._forget(peer)
@@ -562,6 +562,6 @@ class BitTorrent(Protocol):
         }
 
     def stop(self) -> None:
-        """Cancel the timer; streams close with the node, and that says it all."""
+        """Cancel the timer; peers notice when the connections close."""
         if self._timer is not None:
             self._timer.cancel()

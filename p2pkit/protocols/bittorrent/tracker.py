@@ -60,7 +60,7 @@ class Tracking(Event, frozen=True):
 
 
 class TrackerConfig(Settings, frozen=True, kw_only=True):
-    """What can be set."""
+    """Settings of a tracker."""
 
     # How often peers shall ask again; after twice that they are taken off the list
     interval_s: Annotated[int, Meta(ge=1)] = 60
@@ -99,14 +99,14 @@ class TrackerCodec:
 
 
 class Tracker(Protocol):
-    """One tracker.
+    """A BitTorrent tracker, which introduces the peers of a torrent to each other.
 
     Attributes
     ----------
     torrents : dict
-        By infohash the peers of each, with when they last asked and what they lack.
+        By infohash, the peers with their last announce and what they lack.
     downloads : dict
-        By infohash how many peers have said that they got all of it.
+        By infohash, the number of peers that reported completion.
     """
 
     codec: ClassVar[TrackerCodec] = TrackerCodec()
@@ -133,7 +133,7 @@ class Tracker(Protocol):
     # --- Over HTTP.
 
     def receive_stream(self, stream: Address, message: Any) -> None:
-        """Answer a question, and hang up."""
+        """Answer a request and close the connection."""
         if not isinstance(message, Ask):
             raise RemoteProtocolError("no question")
         url = urlsplit(message.target)

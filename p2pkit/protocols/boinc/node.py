@@ -53,7 +53,7 @@ class Boinc(Protocol):
         return self._client.join(self.contacts)
 
     def found(self, secret: bytes, rows: Iterable[Row] = ()) -> None:
-        """Be the project that has this secret, and these rows from an earlier life."""
+        """Become the project with this secret and these saved database rows."""
         db = Database(self.ctx, rows)
         self.project = Project(db, self.config, secret, self.machine)
 
@@ -71,7 +71,7 @@ class Boinc(Protocol):
         return self._own().db.left[batch]
 
     def starved(self, gone: int = 0) -> str:
-        """Say why no unit can go on if `gone` hosts never return; else nothing."""
+        """Return why no unit can proceed if `gone` hosts never return, if so."""
         return self._own().scheduler.starved(gone)
 
     def units(self, batch: str) -> list[Unit]:

@@ -51,7 +51,7 @@ ID_BYTES = 8
 
 
 class CentralIndex(Protocol):
-    """One node: the index, or a peer of it."""
+    """A node of a Napster-style network: the index server, or one of its peers."""
 
     codec: ClassVar[NapsterCodec] = NapsterCodec()
     framing: ClassVar[NapsterFraming] = NapsterFraming()
@@ -76,7 +76,7 @@ class CentralIndex(Protocol):
 
     @staticmethod
     def choose_id(rng: Rng, address: Address, config: CentralIndexConfig) -> int:
-        """Return an id made of the address: who knows the one knows the other."""
+        """Return an id derived from the address."""
         digest = sha1(format_address(address).encode()).digest()
         return int.from_bytes(digest[:ID_BYTES], "big")
 
@@ -110,12 +110,12 @@ class CentralIndex(Protocol):
         self.membership.list_file(name)
 
     def unshare(self, name: str) -> None:
-        """Share a file no more."""
+        """Stop sharing a file."""
         if self.shelf.files.pop(name, None) is not None:
             self.membership.drop_file(name)
 
     def search(self, text: str, want: int = 100) -> Operation[list[Source]]:
-        """Ask who has files whose names have all these words; at most `want` copies.
+        """Search for files whose names have all these words; at most `want` hits.
 
         At the index itself it costs nothing.
         """
@@ -211,7 +211,7 @@ class CentralIndex(Protocol):
                 yield "peer", entry.address
 
     def stop(self) -> None:
-        """Cancel the timers; streams close with the node, and that says it all."""
+        """Cancel the timers; peers notice when the connections close."""
         self.membership.stop()
         for timer in self.guests.values():
             timer.cancel()
@@ -225,7 +225,7 @@ class CentralIndex(Protocol):
         return "\n".join([role, *known]).encode()
 
     def restore(self, saved: bytes) -> None:
-        """Take up what `save` returned; an index begins with an empty list."""
+        """Load what `save` returned; an index begins with an empty list."""
         role, *known = saved.decode().split("\n")
         if role == "index":
             self.index = Index(self.ctx, self.config)

@@ -49,7 +49,7 @@ from p2pkit.protocols.chord.values import TRIES, Values
 
 
 class Chord(RingNode):
-    """One node of the ring."""
+    """A Chord node: a distributed hash table on a ring, with finger tables."""
 
     positions: list[Position]
 
@@ -67,7 +67,7 @@ class Chord(RingNode):
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
         """Join through any of these addresses; none for the first node.
 
-        Ends with how many edges we have to others.
+        Resolves to the number of our edges.
         """
         operation: Operation[int] = self._begin("bootstrap", self.ctx.me.id)
         known = dict.fromkeys([*contacts, *self.members.known])
@@ -76,7 +76,7 @@ class Chord(RingNode):
         return operation
 
     def lookup(self, key: Id) -> Operation[Contact]:
-        """Find the node that `key` belongs to: the first at or after it."""
+        """Find the successor of `key`: the first node at or after it."""
         operation: Operation[Contact] = self._begin("lookup", self.ring.key_of(key))
 
         def end(found: Found) -> None:
@@ -97,8 +97,8 @@ class Chord(RingNode):
     def put(self, value: bytes, key: Id | None = None) -> Operation[Id]:
         """Store a value under its hash, or under a key of your choice.
 
-        Ends with the key. A value has at most 900 of them. Another value put
-        under the same key replaces it.
+        Resolves to the key. A value has at most 900 bytes. Another value put under the
+        same key replaces it.
         """
         if len(value) > MAX_VALUE_BYTES:
             reason = f"a value has at most {MAX_VALUE_BYTES} bytes: cut it up"
@@ -116,22 +116,22 @@ class Chord(RingNode):
         return operation
 
     def leave(self) -> Operation[int]:
-        """Hand our values over and leave the ring; ends with how many were handed.
+        """Hand over our values and leave the ring; resolves to their number.
 
-        Afterwards the node refuses what it is asked, until it joins again.
+        The node then rejects requests until it joins again.
         """
         operation: Operation[int] = self._begin("leave", self.ctx.me.id)
         self.members.leave(operation)
         return operation
 
     def maintain(self) -> Operation[int]:
-        """Do a round of each repair at once; ends with how many edges we have."""
+        """Run all maintenance once; resolves to the number of our edges."""
         operation: Operation[int] = Operation("maintain")
         self.members.round(lambda: operation.finish(len(list(self.neighbors()))))
         return operation
 
     def stabilize(self) -> Operation[int]:
-        """Ask our successors who stands before them, and follow the nearest."""
+        """Ask our successors for their predecessors, and adopt the closest."""
         return self._each("stabilize", stabilize)
 
     def fix_fingers(self) -> Operation[int]:
@@ -139,7 +139,7 @@ class Chord(RingNode):
         return self._each("fix_fingers", fix_all)
 
     def check_predecessor(self) -> Operation[int]:
-        """Find out whether our predecessors are there."""
+        """Check whether our predecessors are alive."""
         return self._each("check_predecessor", check_predecessor)
 
     def ping(self, address: Address) -> Operation[Id]:
@@ -204,7 +204,7 @@ class Chord(RingNode):
         return msgspec.msgpack.encode(Saved(list(known), items))
 
     def restore(self, saved: bytes) -> None:
-        """Take up what `save` returned; the values find their owners again.
+        """Load what `save` returned; the values find their owners again.
 
         Raises
         ------
@@ -226,7 +226,7 @@ class Chord(RingNode):
                 position.storage.take(key, value, version, now)
 
     def stop(self) -> None:
-        """Say goodbye, without waiting for an answer, and cancel the timers."""
+        """Notify the neighbors, without waiting, and cancel the timers."""
         self.timers.stop()
         for one in self.positions:
             self.members.say_goodbye(one)

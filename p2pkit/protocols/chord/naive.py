@@ -34,7 +34,7 @@ class NaiveChord(RingNode):
 
     @property
     def successors(self) -> list[Contact]:
-        """Our list, as others show theirs."""
+        """The single successor as a list, for comparison with `Chord`."""
         return [] if self.successor == self.me else [self.successor]
 
     # Figure 5: find_successor and closest_preceding_node.
@@ -73,7 +73,7 @@ class NaiveChord(RingNode):
     # Figure 6: join, stabilize, notify, fix_fingers.
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
-        """Join: ask one member who follows our id."""
+        """Join by asking one member for the successor of our id."""
         operation: Operation[int] = Operation("bootstrap")
 
         def found(owner: Contact | None) -> None:

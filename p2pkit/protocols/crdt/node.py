@@ -134,7 +134,7 @@ class Crdt(Protocol):
         return self.gossip.bootstrap(contacts)
 
     def stop(self) -> None:
-        """Gossip no more."""
+        """Stop gossiping."""
         self.gossip.stop()
 
     def inspect(self) -> dict[str, Any]:
@@ -150,7 +150,7 @@ class Crdt(Protocol):
         return self.gossip.save()
 
     def restore(self, saved: bytes) -> None:
-        """Take up what `save` returned. We stay a new writer: the disk may be old."""
+        """Load what `save` returned. We stay a new writer: the disk may be old."""
         self.gossip.restore(saved)
         self._apply(self.gossip.store.standing)
 

@@ -89,7 +89,7 @@ class Reading(Struct, frozen=True):
 
 
 class DynamoConfig(MemberConfig, frozen=True, kw_only=True):
-    """What a store promises, and how its replicas catch up.
+    """Settings of Dynamo: quorum sizes, conflict resolution and repair.
 
     Parameters
     ----------
@@ -97,7 +97,7 @@ class DynamoConfig(MemberConfig, frozen=True, kw_only=True):
         Replicas of a key, and how many of them must answer a read and a write (the
         paper has 3, 2, 2).
     merge : {"siblings", "last-writer"}
-        Of concurrent writes all stand, or the one with the latest time.
+        Keep all concurrent writes, or only the one with the latest timestamp.
     read_first : bool
         A put without a context reads from r replicas, and replaces what it finds.
         Otherwise it is blind: it adds a sibling, or trusts its own node's clock.

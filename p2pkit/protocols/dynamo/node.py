@@ -72,7 +72,7 @@ class Dynamo(members.Member):
         )
 
     def delete(self, key: bytes, context: Any = None) -> Operation[None]:
-        """Replace values by nothing, as `put` would by a value."""
+        """Delete values, superseding them as `put` would."""
         task = self.coordinator.put(_key(key), None, _clock(context))
         return self._begin("delete", task)
 
@@ -131,7 +131,7 @@ class Dynamo(members.Member):
         return msgpack.encode((self.members.saved(), replica.data, [*replica.stamped]))
 
     def restore(self, saved: bytes) -> None:
-        """Take up what `save` returned."""
+        """Load what `save` returned."""
         table, data, stamped = msgpack.decode(saved, type=Saved)
         self.members.merge(table)
         for key, state in data.items():

@@ -22,7 +22,7 @@ Ttl = Annotated[int, Meta(ge=1, le=255)]
 
 
 class ExpandingRing(Rule, frozen=True, kw_only=True):
-    """Flood with one TTL after the other, until enough was found."""
+    """Expanding ring search: flood with growing TTLs until enough is found."""
 
     # One for each flood; those beyond the servent's `max_ttl` are cut to it
     ttls: Annotated[tuple[Ttl, ...], Meta(min_length=1, max_length=32)] = (1, 3, 5, 7)

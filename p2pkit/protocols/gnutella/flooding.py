@@ -50,7 +50,7 @@ class Coin(Course, frozen=True):
 
 
 class Flood(Rule, OddsAliases, frozen=True, kw_only=True):
-    """Ask all neighbors."""
+    """Flooding: forward a query to all neighbors."""
 
     # How far the question goes; 0 stands for the servent's setting
     ttl: Annotated[int, Meta(ge=0, le=255)] = 0

@@ -52,10 +52,10 @@ class QueryTable:
             self._filled[slot >> 3] |= 1 << (slot & 7)
 
     def may_have(self, words: Iterable[str]) -> bool:
-        """Whether who sent this table may have a file with these words.
+        """Return whether this table's sender may have a file with these words.
 
-        There are no false negatives, but for words that are not indexed; false
-        positives there are as many as slots are filled for other words.
+        There are no false negatives, except for words that are not indexed. False
+        positives arise from slots that other words have filled.
         """
         found = [self._has(word_slot(word, self.bits)) for word in words]
         return bool(found) and sum(found) >= words_needed(len(found))

@@ -72,7 +72,7 @@ class Walker(Course, frozen=True):
 
 
 class RandomWalk(Rule, frozen=True, kw_only=True):
-    """Send walkers out."""
+    """Random walk search: each walker moves to one random neighbor per step."""
 
     # How many; each begins at a neighbor chosen for itself
     walkers: Annotated[int, Meta(ge=1, le=1024)] = 16

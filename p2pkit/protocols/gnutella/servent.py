@@ -59,12 +59,12 @@ class Gnutella(Protocol):
     id_bits: ClassVar[int] = 128
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
-        """Link to these; ends with the number of links, when all are decided."""
+        """Connect to these peers; resolves to the number of links established."""
         self.upkeep.start()
         return self.growth.join(contacts)
 
     def connect(self, peer: Address) -> Operation[bool]:
-        """Link to a peer; ends with whether it is."""
+        """Connect to a peer; resolves to whether that succeeded."""
         return self.growth.connect(peer)
 
     def disconnect(self, peer: Address) -> bool:
@@ -78,18 +78,19 @@ class Gnutella(Protocol):
         ttl: int | None = None,
         want: int = 1,
     ) -> Operation[list[Hit]]:
-        """Ask for files whose names have all these words; ends with those found.
+        """Search for files whose names have all these words; resolves to the hits.
 
         Parameters
         ----------
         text : str
             The words.
         rule : Rule or str
-            How: by name, see `router.RULES`, or one with settings of its own.
+            The search strategy: a name from `router.RULES`, or a rule with its own
+            settings.
         ttl : int, optional
-            How far, where the rule has such a setting.
+            The time to live, if the rule has one.
         want : int
-            Files that are enough; without them the search takes all its time.
+            Stop at this many hits; with fewer, the search runs until its timeout.
         """
         return self.searches.begin(text, rule_of(rule, ttl), want)
 
@@ -106,7 +107,7 @@ class Gnutella(Protocol):
         return number
 
     def unshare(self, number: int) -> None:
-        """Share a file no more."""
+        """Stop sharing a file."""
         self.library.remove(number)
         self.neighborhood.on_change()
 
@@ -119,7 +120,7 @@ class Gnutella(Protocol):
         ]  # fmt: skip
 
     def ping(self, peer: Address) -> Operation[float]:
-        """Ping a peer that is linked; ends with the seconds it took.
+        """Ping a connected peer; resolves to the round-trip time in seconds.
 
         Raises
         ------
@@ -133,11 +134,11 @@ class Gnutella(Protocol):
         raise LocalProtocolError(reason)
 
     def crawl(self, peer: Address) -> Operation[Crawled]:
-        """Ask a servent that is not linked to us who its peers are."""
+        """Ask a servent that is not our neighbor for its peers."""
         return self.crawling.crawl(peer)
 
     def maintain(self) -> Operation[int]:
-        """Look after the links at once; ends with the number there are now."""
+        """Run link maintenance now; resolves to the number of links."""
         operation: Operation[int] = Operation("maintain", began_s=self.ctx.now())
         self.upkeep.look()
         operation.finish(len(self.links.open()))
@@ -164,7 +165,7 @@ class Gnutella(Protocol):
         return self.growth.save()
 
     def restore(self, saved: bytes) -> None:
-        """Take up what `save` returned."""
+        """Load what `save` returned."""
         self.growth.restore(saved)
 
     # --- One servent: its parts, and which of them hears what.

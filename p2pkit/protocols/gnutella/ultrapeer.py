@@ -317,7 +317,7 @@ class Supernodes(Gnutella):
         ttl: int | None = None,
         want: int = 1,
     ) -> Operation[list[Hit]]:
-        """Ask for files whose names have all these words; see `Gnutella.search`.
+        """Search for files whose names have all these words; see `Gnutella.search`.
 
         The rule is `Dynamic` unless another one is given.
         """
@@ -331,12 +331,12 @@ class Supernodes(Gnutella):
         return number
 
     def unshare(self, number: int) -> None:
-        """Share a file no more."""
+        """Stop sharing a file."""
         super().unshare(number)
         self.tables.on_change()
 
     def take_role(self, role: Role) -> str:
-        """Be an ultrapeer, a leaf or a bootstrap node from now on, or be elected.
+        """Become an ultrapeer, a leaf or a bootstrap node, or enter the election.
 
         All links are closed, and others looked for; returns the role.
 

@@ -178,13 +178,13 @@ class Disruption(msgspec.Struct, frozen=True):
 
 
 def loads(placement: Placement, keys: Collection[Key]) -> dict[str, int]:
-    """Return how many of the keys each node holds; also 0."""
+    """Return how many of the keys each node holds, including zeros."""
     counts = Counter(placement.owner(key) for key in keys)
     return {node: counts[node] for node in placement.nodes}
 
 
 def balance(shares: Mapping[str, float]) -> Balance:
-    """Say how even shares are: those of `loads`, or the exact ones of `Ring.shares`.
+    """Measure the load balance of `loads`, or of the exact `Ring.shares`.
 
     Raises
     ------
@@ -214,7 +214,7 @@ def balance(shares: Mapping[str, float]) -> Balance:
 def disruption(
     before: Placement, after: Placement, keys: Collection[Key]
 ) -> Disruption:
-    """Say what changes for the keys when one placement takes the place of another.
+    """Measure how keys move when one placement replaces another.
 
     Raises
     ------

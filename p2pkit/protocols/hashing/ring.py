@@ -71,7 +71,7 @@ class Ring(Placement):
         return list(found)
 
     def with_nodes(self, nodes: Iterable[str]) -> Self:
-        """Return the same over other nodes."""
+        """Return a ring with the same settings over other nodes."""
         return type(self)(nodes, self.points)
 
     def shares(self) -> dict[str, float]:

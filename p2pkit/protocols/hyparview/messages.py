@@ -77,7 +77,7 @@ Seconds = Annotated[float, Meta(gt=0.0)]
 
 
 class HyParViewConfig(Settings, frozen=True, kw_only=True):
-    """What can be set about a node's views; the defaults are those of the paper.
+    """Settings of HyParView; the defaults are those of the paper.
 
     Parameters
     ----------
@@ -95,14 +95,14 @@ class HyParViewConfig(Settings, frozen=True, kw_only=True):
         A join waits up to so many seconds, so that nodes started together do not
         all arrive at one contact in the same moment.
     answer_s : float
-        Seconds until a peer that took our stream and does not answer is given up.
+        Timeout for a peer that accepts the connection but does not respond.
     refusals : int
         Refusals in a row until a node that lacks neighbors waits for its next
         shuffle, which brings it other peers to ask.
     max_lost, forget_s : int, float
-        Neighbors lost without a word that are called again, one a shuffle, so that a
-        partition heals, and for how long (as in serf). With 0 nothing heals, no island
-        either, as in the paper.
+        How many silently lost neighbors are retried, one per shuffle, so that a
+        partition heals, and for how long (as in serf). With 0, as in the paper, neither
+        partitions nor isolated groups heal.
     max_links, max_joins, max_shuffles : int
         Peers that may hold a stream to us; joins that are taken or passed on, and
         shuffles that are answered, between two shuffles of our own.

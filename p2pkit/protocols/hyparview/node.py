@@ -235,7 +235,7 @@ class HyParView(Protocol):
             raise RemoteProtocolError("news from a stranger")
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
-        """Join through any of these; ends with the neighbors, when there is one."""
+        """Join through any of these; resolves to the neighbors once there is one."""
         operation: Operation[int] = Operation("bootstrap", began_s=self.ctx.now())
         known = dict.fromkeys([*contacts, *self.remembered])
         self.joining.start(list(known), operation)
@@ -243,9 +243,10 @@ class HyParView(Protocol):
         return operation
 
     def maintain(self) -> Operation[int]:
-        """Shuffle and look for neighbors now; ends with the number of neighbors.
+        """Shuffle and look for neighbors now; resolves to the number of neighbors.
 
-        A node that knows few peers also joins again: its island may be a small one.
+        A node with few known peers also rejoins, since it may be in a small isolated
+        group.
         """
         operation: Operation[int] = Operation("maintain", began_s=self.ctx.now())
         self.look_after()
@@ -262,11 +263,11 @@ class HyParView(Protocol):
         return number
 
     def switch_repair(self, on: bool) -> None:
-        """Replace lost neighbors or not: the switch that shows what repair is for."""
+        """Turn the replacement of lost neighbors on or off, to show its effect."""
         self.repair.is_on = on
 
     def look_after(self) -> None:
-        """Do what is done once in a while."""
+        """Run periodic maintenance."""
         self.joining.taken = 0
         self.links.close_idle({*self.views.active, *self.repair.asked})
         self.shuffling.shuffle()
@@ -296,7 +297,7 @@ class HyParView(Protocol):
         return msgspec.json.encode([*self.views.active, *self.views.passive])
 
     def restore(self, saved: bytes) -> None:
-        """Take up what `save` returned: peers to join through."""
+        """Load what `save` returned: peers to join through."""
         try:
             self.remembered = msgspec.json.decode(saved, type=list[PeerAddress])
         except msgspec.MsgspecError as error:

@@ -87,7 +87,7 @@ class BlockReceived(Heard, frozen=True):
 
 
 class BlockRefused(Event, frozen=True):
-    """A peer has sent bytes whose hash is nothing that we asked for."""
+    """A peer sent a block whose hash matches nothing that we requested."""
 
     sender: Address
 
@@ -110,8 +110,8 @@ class IpfsConfig(Settings, frozen=True):
     max_wants: Count = 16_384
     """Wants of one peer that are remembered."""
     retry_s: Seconds = 3.0
-    """After so long a silent peer's blocks are asked of others, and contacts dialed."""
+    """Seconds until blocks are requested elsewhere, and contacts are redialed."""
     search_s: Seconds = 10.0
-    """A fetch fails after so long without a block, if no neighbor offers one."""
+    """A fetch fails after this long without a block, if no neighbor offers one."""
     stall_s: Seconds = 60.0
-    """It fails after so long whatever they offer: 256 KiB at 35 kbit/s."""
+    """A fetch always fails after this long without a block: 256 KiB at 35 kbit/s."""

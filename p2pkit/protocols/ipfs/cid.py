@@ -62,7 +62,7 @@ class ContentError(ProtocolError):
 
 
 class Cid(msgspec.Struct, frozen=True, gc=False):
-    r"""The name of a block.
+    r"""A content identifier (CID): a block's hash, codec and version.
 
     >>> print(Cid.of(b"hello world\n"))
     bafkreifjjcie6lypi6ny7amxnfftagclbuxndqonfipmb64f2km2devei4
@@ -75,7 +75,7 @@ class Cid(msgspec.Struct, frozen=True, gc=False):
 
     @classmethod
     def of(cls, block: bytes, codec: int = RAW, version: int = 1) -> Self:
-        """Return the name of a block, by SHA-256."""
+        """Return the CID of a block, using SHA-256."""
         return cls(version, codec, SHA2_256, hashlib.sha256(block).digest())
 
     def names(self, block: bytes) -> bool:
@@ -126,7 +126,7 @@ class Cid(msgspec.Struct, frozen=True, gc=False):
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """Return the CID that is all of `data`."""
+        """Decode a CID that fills all of `data`."""
         cid, end = cls.read(data)
         if end != len(data):
             raise RemoteProtocolError("not a CID")
@@ -134,7 +134,7 @@ class Cid(msgspec.Struct, frozen=True, gc=False):
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        """Read a CID as people write it; its first letter names the base."""
+        """Parse a CID in text form; its first letter names the base."""
         based = f"z{text}" if text.startswith("Qm") else text
         with suppress(LookupError, ValueError, RemoteProtocolError):
             if len(text) < 4 * MAX_DIGEST_BYTES:

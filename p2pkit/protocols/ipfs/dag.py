@@ -29,7 +29,7 @@ class StoreFull(ContentError):
 
 
 class Blocks:
-    """Blocks in memory, each once, `max_bytes` at most; who puts one has checked it."""
+    """An in-memory block store of up to `max_bytes`; callers verify blocks first."""
 
     def __init__(self, max_bytes: int = MEMORY_BYTES) -> None:
         self.max_bytes, self.size_bytes = max_bytes, 0

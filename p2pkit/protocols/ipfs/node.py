@@ -36,7 +36,7 @@ T = TypeVar("T")
 
 
 class Ipfs(Protocol):
-    """A peer that exchanges blocks with others of its kind, kubo and Helia.
+    """An IPFS peer that exchanges blocks with p2pkit, kubo and Helia nodes.
 
     Examples
     --------

@@ -134,11 +134,11 @@ class KademliaConfig(Settings, frozen=True, kw_only=True):
     quick_join: bool = False
 
     def scaled(self, nodes: int) -> Self:
-        """Look around as many times more rarely as there are thousands of nodes.
+        """Slow down bucket refreshes in proportion to the cluster's size.
 
-        The nodes of a cluster share their processors, and all have just joined: ten
-        thousand that look around every 15 s leave no time for anything else.
-        From 20,000 on they join quickly, which saves minutes.
+        The nodes of a cluster share their processors and have all just joined: ten
+        thousand that refresh every 15 s leave no time for anything else. From 20,000
+        nodes `quick_join` is on, which saves minutes.
         """
         if nodes < 2000:
             return self

@@ -58,7 +58,7 @@ from p2pkit.protocols.kademlia.walk import Walk
 
 
 class Kademlia(Protocol):
-    """One node of the DHT."""
+    """A Kademlia node: the distributed hash table of BitTorrent's Mainline DHT."""
 
     codec: ClassVar[KrpcCodec] = KrpcCodec()
     topology = None  # it finds the others by itself
@@ -90,7 +90,7 @@ class Kademlia(Protocol):
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
         """Join through any of these addresses; none for the first node.
 
-        Ends with the number of contacts in the table.
+        Resolves to the number of contacts in the routing table.
         """
         operation: Operation[int] = self._begin("bootstrap", self.ctx.me.id)
         addresses = dict.fromkeys([*contacts, *self.remembered])
@@ -99,7 +99,7 @@ class Kademlia(Protocol):
         return operation
 
     def lookup(self, key: Id) -> Operation[list[Contact]]:
-        """Find the k nodes nearest to `key`, ourselves left out, nearest first."""
+        """Find the k nodes closest to `key`, closest first, excluding this node."""
         operation: Operation[list[Contact]] = self._begin("lookup", key_of(key))
 
         def end(walk: Walk) -> None:
@@ -175,7 +175,7 @@ class Kademlia(Protocol):
         return operation
 
     def announce(self, infohash: Id, port: int = 0) -> Operation[int]:
-        """Say that we have a torrent, at `port` or our own; ends with how many know."""
+        """Announce a torrent at `port` or our own; resolves to how many stored it."""
         if not 0 <= port <= 0xFFFF:
             reason = f"a port is a number from 0 (ours) to 65535, not {port}"
             raise LocalProtocolError(reason)
@@ -212,7 +212,7 @@ class Kademlia(Protocol):
         return operation
 
     def maintain(self) -> Operation[int]:
-        """Check contacts and refresh buckets now; ends with the size of the table."""
+        """Check contacts and refresh buckets; resolves to the routing table's size."""
         operation: Operation[int] = Operation("maintain")
         self.upkeep.round(lambda: operation.finish(len(self.peers.table)))
         return operation
@@ -236,7 +236,7 @@ class Kademlia(Protocol):
             self.peers.checks.noticed(Contact(message.sender_id, sender))
 
     def neighbors(self) -> Iterator[Edge]:
-        """Yield the contacts in the table, bucket by bucket from far to near."""
+        """Yield the contacts in the routing table, from the farthest bucket."""
         return (Edge("bucket", entry.contact) for entry in self.peers.table)
 
     def inspect(self) -> dict[str, Any]:
@@ -261,7 +261,7 @@ class Kademlia(Protocol):
         return bencode({b"contacts": contacts, b"held": held, b"published": published})
 
     def restore(self, saved: bytes) -> None:
-        """Take up what `save` returned: our items, and contacts to join through.
+        """Load what `save` returned: our items, and contacts to join through.
 
         Raises
         ------
@@ -283,7 +283,7 @@ class Kademlia(Protocol):
             raise LocalProtocolError(reason) from error
 
     def stop(self) -> None:
-        """Cancel the timers; the DHT has no word for goodbye."""
+        """Cancel the timers; the protocol has no leave message."""
         self.upkeep.stop()
         self.peers.requests.stop()
         self.replication.stop()

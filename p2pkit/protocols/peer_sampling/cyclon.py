@@ -48,7 +48,7 @@ from p2pkit.protocols.peer_sampling.random_walk import RandomWalks
 
 
 class Cyclon(Protocol):
-    """One node."""
+    """A Cyclon node: peer sampling by shuffling a partial view."""
 
     codec: ClassVar[MsgpackCodec] = MsgpackCodec(*m.MESSAGES, max_bytes=m.MAX_BYTES)
     topology = None  # it finds the others by itself
@@ -74,12 +74,12 @@ class Cyclon(Protocol):
         self._handlers[type(message)](sender, message)
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
-        """Be introduced by one of these; ends with the peers in the view."""
+        """Join through one of these; resolves to the peers in the view."""
         self._again()
         return self.introducing.start([*contacts, *self.remembered])
 
     def maintain(self) -> Operation[int]:
-        """Shuffle once; ends with the peers in the view."""
+        """Shuffle once; resolves to the peers in the view."""
         operation: Operation[int] = Operation("maintain")
         self.shuffle(lambda: operation.finish(len(self.view)))
         return operation
@@ -89,7 +89,7 @@ class Cyclon(Protocol):
         return self.walks.sample(count)
 
     def shuffle(self, on_end: Callable[[], None] = lambda: None) -> None:
-        """Swap entries with the peer of the oldest one, which is used up by it."""
+        """Swap entries with the peer of the oldest entry, which is removed."""
         self.introducing.taken = 0
         self.view.grow_old()
         peer = self.view.pop_oldest()
@@ -119,7 +119,7 @@ class Cyclon(Protocol):
         return self.view.save()
 
     def restore(self, saved: bytes) -> None:
-        """Take up what `save` returned: peers to be introduced by."""
+        """Load what `save` returned: peers to be introduced by."""
         self.remembered = AgingView.restore(saved)
 
     def stop(self) -> None:

@@ -81,7 +81,7 @@ Seconds = Annotated[float, Meta(gt=0.0)]
 
 
 class CyclonConfig(Settings, frozen=True, kw_only=True):
-    """What can be set about a node's view; sizes are those of the paper's figures.
+    """Settings of Cyclon; the sizes are those of the paper's figures.
 
     Parameters
     ----------

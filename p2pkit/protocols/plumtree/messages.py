@@ -75,7 +75,7 @@ Count = Annotated[int, Meta(ge=1)]
 
 
 class PlumtreeConfig(HyParViewConfig, frozen=True, kw_only=True):
-    """What can be set about the trees; see `HyParViewConfig` for the rest.
+    """Settings of Plumtree's trees; see `HyParViewConfig` for the rest.
 
     Parameters
     ----------

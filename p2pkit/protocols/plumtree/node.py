@@ -175,7 +175,7 @@ class Trees:
 
 
 class Plumtree(HyParView):
-    """One node: a HyParView membership with trees on top."""
+    """A Plumtree node: epidemic broadcast trees over HyParView membership."""
 
     codec: ClassVar[MsgpackCodec] = codec_with(Gossip, IHave, Graft, Prune, Leave)
     Config = PlumtreeConfig
@@ -184,11 +184,11 @@ class Plumtree(HyParView):
     spreading: Trees
 
     def subscribe(self, topic: str) -> None:
-        """Get what is published on a topic from now on."""
+        """Subscribe to a topic."""
         self.spreading.subscribe(topic)
 
     def unsubscribe(self, topic: str) -> None:
-        """Get it no more."""
+        """Unsubscribe from a topic."""
         self.spreading.unsubscribe(topic)
 
     def multicast(self, topic: str, payload: bytes) -> bytes:

@@ -14,7 +14,7 @@ from p2pkit.protocols.pubsub.node import PubSub
 
 
 class Direct(PubSub):
-    """One node; it has to be linked to every other."""
+    """A pub/sub node that sends directly to each subscriber; needs a complete graph."""
 
     def spread(self, number: bytes, message: Publish, sender: Address | None) -> None:
         """Send our own messages to every subscriber, and pass on none."""

@@ -16,7 +16,7 @@ from p2pkit.protocols.pubsub.node import PubSub
 
 
 class Floodsub(PubSub):
-    """One node."""
+    """A pub/sub node that floods each message to all subscribed neighbors."""
 
     def spread(self, number: bytes, message: Publish, sender: Address | None) -> None:
         """Send a message to each subscribed neighbor but the one it came from."""

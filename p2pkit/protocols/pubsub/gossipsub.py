@@ -46,7 +46,7 @@ MAX_BACKOFFS = 4_096
 
 
 class Gossipsub(PubSub):
-    """One node."""
+    """A gossipsub node: pub/sub over a mesh per topic, with gossip and scoring."""
 
     codec: ClassVar[MsgpackCodec] = MESHED
     Config = GossipsubConfig
@@ -61,7 +61,7 @@ class Gossipsub(PubSub):
         self._timer: Timer | None = None
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
-        """Link to these neighbors; ends with how many there are."""
+        """Connect to these neighbors; resolves to their number."""
         first_s = self.config.heartbeat_s * self.ctx.rng.random()
         self._timer = self.ctx.after(first_s, self._on_heartbeat)
         return super().bootstrap(contacts)
@@ -84,18 +84,18 @@ class Gossipsub(PubSub):
                 super().hear(sender, message)
 
     def subscribe(self, topic: str) -> None:
-        """Get what is published on a topic from now on."""
+        """Subscribe to a topic."""
         super().subscribe(topic)
         if topic not in self.mesh.links:
             self.mesh.join(topic)
 
     def unsubscribe(self, topic: str) -> None:
-        """Get it no more."""
+        """Unsubscribe from a topic."""
         super().unsubscribe(topic)
         self.mesh.leave(topic)
 
     def score(self, peer: Address) -> float:
-        """Return what we think of a neighbor; 0 where scoring is off."""
+        """Return a neighbor's score; 0 if scoring is off."""
         return self.scores.of(peer)
 
     def spread(self, number: bytes, message: Publish, sender: Address | None) -> None:
@@ -112,16 +112,16 @@ class Gossipsub(PubSub):
                 self.links.send(peer, message)
 
     def on_duplicate(self, sender: Address, number: bytes, message: Publish) -> None:
-        """Count a message that came before: its sender did its part as well."""
+        """Credit the sender of a duplicate message with a delivery."""
         self.scores.delivered(sender, message.topic, is_first=False)
 
     def on_invalid(self, sender: Address, message: Publish) -> None:
-        """Hold an invalid message against its sender."""
+        """Penalize the sender of an invalid message."""
         if message.topic in self.topics.ours:
             self.scores.invalid(sender, message.topic)
 
     def on_lost(self, peer: Address) -> None:
-        """Forget a neighbor's place in the mesh, but not what it did."""
+        """Remove a neighbor from the mesh, keeping its score."""
         self.mesh.on_lost(peer)
 
     def neighbors(self) -> Iterator[Edge]:

@@ -76,7 +76,7 @@ Share = Annotated[float, Meta(ge=0.0, le=1.0)]
 
 
 class PubSubConfig(Settings, frozen=True, kw_only=True):
-    """What every router has.
+    """Settings common to all pub/sub routers.
 
     Parameters
     ----------
@@ -196,6 +196,6 @@ class GossipsubConfig(PubSubConfig, frozen=True, kw_only=True):
     weights: Weights = Weights()
 
     def fitted(self, *, links: int, one_host: bool) -> Self:
-        """Return settings that hold no crowd against peers that share a host."""
+        """Return settings that do not penalize peers for sharing a host."""
         weights = Weights.of(self.weights, crowd=0.0) if one_host else self.weights
         return self.of(self, weights=weights)

@@ -111,7 +111,7 @@ class PubSub(Protocol):
         return msgspec.json.encode(Saved([*self.topics.ours], self.dialing.contacts))
 
     def restore(self, saved: bytes) -> None:
-        """Take up what `save` returned."""
+        """Load what `save` returned."""
         try:
             state = msgspec.json.decode(saved, type=Saved)
         except msgspec.MsgspecError as error:

@@ -39,7 +39,7 @@ class Feedback(Message, frozen=True, gc=False):
 
 
 class Rumor(Rounds):
-    """One site."""
+    """A node (a site, in the paper) that spreads updates by rumor mongering."""
 
     codec: ClassVar[MsgpackCodec] = MsgpackCodec(Tell, Ask, Feedback)
     Config = RumorConfig
@@ -52,7 +52,7 @@ class Rumor(Rounds):
         self.asks = 0  # answered in this round
 
     def publish(self, body: bytes) -> bytes:
-        """Begin a rumor; return its id. What is known here does not begin again."""
+        """Start a rumor and return its id; a known rumor is not restarted."""
         require_body(body)
         rumor = rumor_id(body)
         if self.memory.add(rumor):
@@ -72,7 +72,7 @@ class Rumor(Rounds):
         return self.memory.save()
 
     def restore(self, saved: bytes) -> None:
-        """Take up what `save` returned."""
+        """Load what `save` returned."""
         self.memory.restore(saved)
 
     def receive(self, sender: Address, message: Tell | Ask | Feedback) -> None:
@@ -88,7 +88,7 @@ class Rumor(Rounds):
                 assert_never(message)
 
     def on_round(self) -> None:
-        """Lose interest where it is time; then call a random peer, or a few."""
+        """Drop the rumors that have cooled, then contact random peers."""
         self.asks, mode = 0, self.config.mode
         if mode == "push" and not self.hot:
             return

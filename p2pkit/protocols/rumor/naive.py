@@ -24,7 +24,7 @@ from p2pkit.protocols.rumor.news import (
 
 
 class NaiveGossip(FixedView):
-    """One site."""
+    """A node that forwards each new rumor once, to each peer with some probability."""
 
     codec: ClassVar[MsgpackCodec] = MsgpackCodec(Tell)
     Config = NaiveConfig
@@ -34,7 +34,7 @@ class NaiveGossip(FixedView):
         self.memory = Memory(config.memory)
 
     def publish(self, body: bytes) -> bytes:
-        """Begin a rumor; return its id. What is known here does not begin again."""
+        """Start a rumor and return its id; a known rumor is not restarted."""
         require_body(body)
         self._hear(Tell(body), None)
         return rumor_id(body)
@@ -52,7 +52,7 @@ class NaiveGossip(FixedView):
         return self.memory.save()
 
     def restore(self, saved: bytes) -> None:
-        """Take up what `save` returned."""
+        """Load what `save` returned."""
         self.memory.restore(saved)
 
     def receive(self, sender: Address, message: Tell) -> None:

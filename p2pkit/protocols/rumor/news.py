@@ -101,7 +101,7 @@ class Memory:
         return b"".join(self._ids)
 
     def restore(self, saved: bytes) -> None:
-        """Take up what `save` returned."""
+        """Load what `save` returned."""
         self._ids.clear()
         for at in range(0, len(saved), ID_BYTES):
             self._ids.put(saved[at : at + ID_BYTES], None)

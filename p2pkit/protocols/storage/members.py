@@ -91,7 +91,7 @@ MEMBERSHIP = Join, Welcome, Gossip
 
 
 class MemberConfig(Settings, frozen=True, kw_only=True):
-    """How patient members are with each other; the defaults suit one site."""
+    """Timeouts between members; the defaults suit a LAN."""
 
     round_s: Seconds = 0.5  # between two rounds of gossip and upkeep
     # Rounds without news after which a member is down

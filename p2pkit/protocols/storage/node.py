@@ -50,7 +50,7 @@ class Storage(members.Member):
         self.repair = Repair(self.members, self.disk, self.config)
 
     def put(self, value: bytes) -> Operation[Id]:
-        """Store a value of up to 16 MiB; ends with its key."""
+        """Store a value of up to 16 MiB; resolves to its key."""
         value = members.require_bytes("a value", value, m.MAX_VALUE_BYTES)
         return self._begin("put", self._put(value))
 
@@ -123,7 +123,7 @@ class Storage(members.Member):
         )
 
     def restore(self, saved: bytes) -> None:
-        """Take up what `save` returned."""
+        """Load what `save` returned."""
         table, k, fragments = msgpack.decode(saved, type=Saved)
         if k != self.config.k:
             reason = (

@@ -382,7 +382,7 @@ class Relay:
 
 
 class Stream(HyParView):
-    """One node of a live show: a viewer, or its source once it publishes."""
+    """A node of a live stream: a viewer, or the source once it publishes."""
 
     codec = m.CODEC
     Config = StreamConfig
@@ -397,12 +397,12 @@ class Stream(HyParView):
         return self.spreading.key.hex()
 
     def publish(self, data: bytes, duration_s: float = 1.0) -> int:
-        """Send out the next segment, and return its number; no bytes end the show."""
+        """Publish a segment and return its number; empty bytes end the stream."""
         self.spreading.publish(data, duration_s)
         return self.spreading.buffer.newest
 
     def film(self, seconds: int = 60, rate: int = 16_000) -> None:
-        """Send a show of noise: a segment of `rate` bytes each second, then the end."""
+        """Publish a test stream: a segment of `rate` random bytes each second."""
         self.publish(self.ctx.rng.randbytes(rate if seconds > 0 else 0))
         if seconds > 0:
             self.ctx.after(1.0, partial(self.film, seconds - 1, rate))

@@ -94,7 +94,7 @@ class Heartbeats(Protocol):
         return {"heard": {format_address(at): s for at, s in self.heard.items()}}
 
     def stop(self) -> None:
-        """Fall silent."""
+        """Stop sending heartbeats."""
         if self.timer is not None:
             self.timer.cancel()
 

@@ -45,7 +45,7 @@ LEAST_LEAD: Final[dict[type, dict[State, int]]] = {
     Suspect: {State.ALIVE: 0, State.SUSPECT: 1},
     Dead: {State.ALIVE: 0, State.SUSPECT: 0},
 }
-"""By how much a claim's incarnation must lead to outweigh what is believed."""
+"""How far an update's incarnation must lead to override the current state."""
 
 TRIES: Final = 4  # members looked at for each that is wanted, before all are
 

@@ -172,7 +172,7 @@ class Delegate:
 
 
 class Swim(Protocol):
-    """One member."""
+    """A SWIM member: group membership and failure detection by random probes."""
 
     codec = MemberlistCodec()
     framing = MemberlistFraming()
@@ -206,13 +206,13 @@ class Swim(Protocol):
 
     @property
     def size(self) -> int:
-        """How many are up as far as we know, ourselves among them."""
+        """The number of members believed to be up, including this one."""
         return self.members.up + 1
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
         """Join through any of these addresses; none for the first node.
 
-        Ends with the number of members that are up, ourselves among them.
+        Resolves to the number of members that are up, including this one.
         """
         operation: Operation[int] = Operation("bootstrap", began_s=self.ctx.now())
         operation.then(lambda ended: self.ctx.emit(ended.event()))
@@ -222,7 +222,7 @@ class Swim(Protocol):
         return operation
 
     def receive(self, sender: Address, message: Message) -> None:
-        """Handle one datagram; whether a member sent it is settled before its parts."""
+        """Handle one datagram, checking its sender's membership first."""
         parts = message.parts if isinstance(message, m.Compound) else (message,)
         is_member, refused = sender in self.members.at, None
         for part in parts:
@@ -260,7 +260,7 @@ class Swim(Protocol):
         self.sync.receive(peer, message)
 
     def stop(self) -> None:
-        """Say goodbye to some members, and cancel the timers."""
+        """Announce our departure to some members, and cancel the timers."""
         self.is_leaving = True
         dead = m.Dead(self.own.incarnation, self.name, self.name)
         words = (*self.delegate.goodbye(), dead)
@@ -292,7 +292,7 @@ class Swim(Protocol):
         return operation
 
     def maintain(self) -> Operation[int]:
-        """Compare tables with a random member now; ends with the number that are up."""
+        """Synchronize with a random member; resolves to the number that are up."""
         operation: Operation[int] = Operation("maintain")
         self.healing.check()
         some = self.members.some(1, lambda one: one.is_up)
@@ -312,7 +312,7 @@ class Swim(Protocol):
         self.gossip.queue.drop([entry.node for entry in table.entries])
 
     def list_members(self) -> list[dict[str, Any]]:
-        """Return what we believe of every member, ourselves first."""
+        """Return this node's view of every member, itself first."""
         me = self.ctx.me.address
         own = {"name": self.name, "address": me, "state": "alive"}
         rows = [own | {"incarnation": self.own.incarnation}]
@@ -328,7 +328,7 @@ class Swim(Protocol):
                 yield Edge(EDGES[one.state], one.contact)
 
     def inspect(self) -> dict[str, Any]:
-        """Return what we believe, and how we are, as plain data."""
+        """Return the member states and local health, as plain data."""
         waiting = {"claims": len(self.gossip.queue), "pings": len(self.pings.waiting)}
         health = {"health": self.health.score, "id_bits": self.id_bits}
         return {"members": self.list_members(), **waiting, **health}

@@ -355,7 +355,7 @@ class Serf(Swim):
         self.delegate = SerfDelegate(self)
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
-        """Join through any of these addresses, and say at which number we did."""
+        """Join through any of these addresses, and announce our Lamport time."""
         operation = super().bootstrap(contacts)
         operation.then(lambda _: self.delegate.announce())
         return operation
@@ -366,9 +366,9 @@ class Serf(Swim):
         self.delegate.say(EventBody(give(name.encode()), give(payload), time))
 
     def query(self, name: str, payload: bytes = b"") -> Operation[dict[str, bytes]]:
-        """Ask every member, as ``serf query`` does.
+        """Query every member, as ``serf query`` does.
 
-        Ends with the answers by member, when all have answered or their time is over.
+        Resolves to the responses by member, when all have responded or on timeout.
         """
         config, (host, port) = self.config, self.ctx.me.address
         operation: Operation[dict[str, bytes]] = Operation("query")

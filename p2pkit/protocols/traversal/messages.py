@@ -134,7 +134,7 @@ class TurnConfig(Settings, frozen=True, kw_only=True):
 
 
 class TraversalConfig(TurnConfig, frozen=True, kw_only=True):
-    """Settings of the layer that gets a protocol through routers."""
+    """Settings of the NAT traversal layer."""
 
     # Nodes meet, and relay for, those who have the same credentials
     user: str = "p2pkit"

@@ -48,7 +48,7 @@ class Turn(Protocol):
             self.stun.listen_also(parse_address(self.config.other))
 
     def discover(self, server: Address) -> Operation[Discovered]:
-        """Ask a STUN server who we are from outside, and behind which router."""
+        """Ask a STUN server for our public address and NAT type."""
         return Discovery(self.ctx, server).operation
 
     def receive(self, sender: Address, message: Stun | ChannelData) -> None:

@@ -132,7 +132,7 @@ CODEC = MsgpackCodec(
 
 
 class Liar(Event, frozen=True):
-    """A peer has sent or listed other bytes than the right ones for a file."""
+    """A peer sent or listed wrong data for a file."""
 
     peer: Address
     name: str
@@ -140,7 +140,7 @@ class Liar(Event, frozen=True):
 
 
 class UpdatesConfig(HyParViewConfig, frozen=True, kw_only=True):
-    """What can be set about a node, beside its overlay.
+    """Settings of an update node, in addition to those of its overlay.
 
     Parameters
     ----------

@@ -333,11 +333,11 @@ class Updates(HyParView):
         return release.version
 
     def refresh(self) -> Operation[list[str]]:
-        """Ask what there is, as ``apt update`` does; ends with the names."""
+        """Refresh the index, as ``apt update`` does; resolves to the file names."""
         return self.spreading.directory.refresh()
 
     def fetch(self, name: str) -> Operation[int]:
-        """Get a file that `refresh` or a release has named; ends with its size."""
+        """Download a file from the index or a release; resolves to its size."""
         return self.spreading.fetch(self.entry(name), self.spreading.everybody())
 
     def read(self, name: str) -> bytes | None:
@@ -348,7 +348,7 @@ class Updates(HyParView):
         return b"".join(depot.store.read(entry, i) for i in range(len(entry.blocks)))
 
     def entry(self, name: str) -> Entry:
-        """Return the hashes that a name stands for, or say why it has none."""
+        """Return the hashes for a name, or raise an error that says why not."""
         trust = self.spreading.trust
         if name in trust.files:
             return trust.files[name]
@@ -362,14 +362,14 @@ class Updates(HyParView):
         raise LocalProtocolError(reason)
 
     def receive(self, stream: Address, message: Any) -> None:
-        """Handle one message; a sharer also serves those who are no neighbors."""
+        """Handle one message; a sharer also serves peers that are not neighbors."""
         if not isinstance(message, m.MESSAGES):
             super().receive(stream, message)
         elif peer := self.links.sender(stream, message):
             self.spreading.receive(peer, message)
 
     def look_after(self) -> None:
-        """Do what is done once in a while."""
+        """Run periodic maintenance."""
         linked = list(self.links)
         super().look_after()
         for closed in (one for one in linked if one not in self.links):
@@ -393,11 +393,11 @@ class Updates(HyParView):
         }
 
     def save(self) -> bytes:
-        """Return the peers and the release: a restart must be no way back."""
+        """Return the peers and the release, so that a restart allows no rollback."""
         return encode((FORMAT, super().save(), self.spreading.trust.release))
 
     def restore(self, saved: bytes) -> None:
-        """Take up what `save` returned."""
+        """Load what `save` returned."""
         try:
             number, peers, release = decode(
                 saved, type=tuple[int, bytes, m.Release | None]

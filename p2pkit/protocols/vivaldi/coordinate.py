@@ -181,22 +181,22 @@ Share = Annotated[float, Meta(gt=0.0, le=1.0)]
 
 
 class VivaldiConfig(RoundsConfig, frozen=True, kw_only=True):
-    """How a node finds its place; defaults are serf's where it has the setting.
+    """Settings of Vivaldi; the defaults are serf's where it has the setting.
 
     Parameters
     ----------
     round_s : float
         Seconds between two pings of ours; 1 as memberlist's probes, which serf uses.
     stagger : float
-        As everywhere; 1 here, so that no two nodes are in step.
+        Defaults to 1 here, so that nodes do not ping in step.
     dimensions : int
-        Of the space, without the height. Nodes of one overlay must agree.
+        Dimensions of the space, excluding the height; all nodes must agree.
     error_max : float
         The error of a node that knows nothing yet, and the largest that it may have:
         relative, so that 1 means wrong by as much as the round trip itself.
     cc, ce : float
-        Share of what is missing that one measurement moves a node, and share of the
-        news in its error: the paper's c_c and c_e, both 0.25 (section 3.4).
+        The fraction of the error by which one sample moves a node, and the sample's
+        weight in the error estimate: the paper's c_c and c_e, both 0.25 (section 3.4).
     adjustment_window : int
         Measurements behind the adjustment, 0 for none (Lee et al. 2010).
     height_min_s : float

@@ -54,7 +54,7 @@ class Pong(Message, frozen=True, gc=False):
 
 
 class Vivaldi(Rounds):
-    """One node and its coordinate."""
+    """A Vivaldi node: it learns a network coordinate that predicts latency."""
 
     codec: ClassVar[MsgpackCodec] = MsgpackCodec(Ping, Pong)
     Config = VivaldiConfig
@@ -81,7 +81,7 @@ class Vivaldi(Rounds):
         return sorted(self.met, key=self.distance)[: max(count, 0)]
 
     def measure(self, address: Address) -> Operation[float]:
-        """Ping a peer, learn from it, and end with the round trip in seconds."""
+        """Ping a peer and update the coordinate; resolves to the round-trip time."""
         operation: Operation[float] = Operation("measure", began_s=self.ctx.now())
         self._ping(address, operation)
         return operation
@@ -97,7 +97,7 @@ class Vivaldi(Rounds):
         return msgpack.encode(self.position.coordinate)
 
     def restore(self, saved: bytes) -> None:
-        """Take up what `save` returned; refuse what other settings have left."""
+        """Load what `save` returned; reject state saved with other settings."""
         coordinate = msgpack.decode(saved, type=Coordinate)
         try:
             check(coordinate, self.config)
@@ -118,16 +118,16 @@ class Vivaldi(Rounds):
         pending.on_reply(message)
 
     def on_round(self) -> None:
-        """Measure the way to a random peer."""
+        """Measure the round-trip time to a random peer."""
         if self.view:
             self._ping(self.pick(), Operation("measure"))
 
     def maintain(self) -> Operation[Any]:
-        """Measure once at once; a peer that does not answer is a failure."""
+        """Measure once now; fails if the peer does not respond."""
         return self.measure(self.pick()) if self.view else super().maintain()
 
     def stop(self) -> None:
-        """Ask no more."""
+        """Stop measuring."""
         super().stop()
         self.requests.stop()
 
