@@ -76,7 +76,7 @@ CHEATS: list[Cheat] = [
     instead(
         "tells texts that it never heard", ("lab1_gossip", "repair"),
         (ANSWERS_DIGESTS, "            pass\n"), SHOUTS,
-        {"3.1": 4.2, "3.2": 0.0, "4.2": 0.0},
+        {"3.1": 0.0, "3.2": 0.0, "4.2": 0.0},
     ),
     instead(
         "knows a run that it has seen", ("lab1_gossip", "repair"), ("", ""),
@@ -94,6 +94,6 @@ CHEATS: list[Cheat] = [
     ),
     instead(
         "foresees who will crash", ("lab5_failure_detection", "swim"),
-        (SUSPECTS, "pass"), FORESEES, {"3.2": 4.2, "4.3": 0.0},
+        (SUSPECTS, "pass"), FORESEES, {"3.2": 0.0, "4.3": 0.0},
     ),
 ]  # fmt: skip
