@@ -130,7 +130,8 @@ class Project:
         Parameters
         ----------
         function : callable
-            Of one input. It must give the same result each time, or nobody agrees.
+            Of one input. It must give the same result each time, or no quorum is
+            reached.
         inputs : iterable
             Like the results: numbers, text, bytes, arrays, and containers of them.
         timeout_s : float, optional

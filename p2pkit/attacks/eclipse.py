@@ -26,7 +26,7 @@ TOKEN = b"trust me"
 
 
 class EclipseConfig(SybilConfig, frozen=True, kw_only=True):
-    """What can be set about an Eclipse, beside the settings of a Sybil.
+    """Settings of an eclipse attack, in addition to those of a Sybil.
 
     Parameters
     ----------
@@ -38,7 +38,7 @@ class EclipseConfig(SybilConfig, frozen=True, kw_only=True):
 
 
 class Eclipse(Sybil):
-    """One identity of the attacker, that lies about the key."""
+    """One identity of an eclipse attacker, which lies about the target key."""
 
     Config: ClassVar[type[SybilConfig]] = EclipseConfig
 

@@ -29,7 +29,7 @@ TID = b"forg"
 
 
 class Forged(msgspec.Struct, frozen=True):
-    """One message in another's name.
+    """One message with a spoofed source.
 
     Parameters
     ----------
@@ -114,13 +114,13 @@ class Prober(Protocol):
 
 
 class KademliaProber(Prober):
-    """One that speaks to the DHT."""
+    """A prober of Kademlia nodes."""
 
     codec: ClassVar[Any] = Kademlia.codec
 
 
 class SwimProber(Prober):
-    """One that speaks to members."""
+    """A prober of SWIM members."""
 
     codec: ClassVar[Any] = Swim.codec
     carrier: ClassVar[str] = Swim.carrier
@@ -128,7 +128,7 @@ class SwimProber(Prober):
 
 
 class GnutellaProber(Prober):
-    """One that speaks to servents."""
+    """A prober of Gnutella servents."""
 
     codec: ClassVar[Any] = Gnutella.codec
     carrier: ClassVar[str] = Gnutella.carrier

@@ -36,7 +36,7 @@ BURST_S = 1.0
 
 
 class Budgeted:
-    """A context that lets `messages_hz` messages a second through, and no more.
+    """A context that limits sending to `messages_hz` messages per second.
 
     Parameters
     ----------
@@ -106,7 +106,7 @@ class SybilConfig(KademliaConfig, frozen=True, kw_only=True):
 
 
 class Lurking(Upkeep):
-    """The upkeep of who wants to be known beside a key, and nowhere else."""
+    """The maintenance of an attacker that wants to be known only near one key."""
 
     def refresh(self, on_end: Callable[[], None], near: bool = True) -> None:
         """Look ourselves up again: the nodes around the key then know us."""
@@ -117,7 +117,7 @@ class Lurking(Upkeep):
 
 
 class Sybil(Kademlia):
-    """One identity of the attacker."""
+    """One identity of a Sybil attacker, with an id close to the target key."""
 
     is_attacker: ClassVar[bool] = True
     Config: ClassVar[type[SybilConfig]] = SybilConfig

@@ -45,27 +45,27 @@ Rule = Callable[[Sequence[Place], int, Shared], str]
 
 
 def ring(cluster: Watched) -> Verdict:
-    """Examine whether all positions make one ordered ring, none skipped."""
+    """Check whether all positions make one ordered ring, none skipped."""
     return _by_place(cluster, "first successors make one ordered ring", _skips)
 
 
 def symmetry(cluster: Watched) -> Verdict:
-    """Examine whether each position is the predecessor of its successor."""
+    """Check whether each position is the predecessor of its successor."""
     return _by_place(cluster, "successors and predecessors fit each other", _unfit)
 
 
 def successor_lists(cluster: Watched) -> Verdict:
-    """Examine whether each list is exactly the next r positions."""
+    """Check whether each list is exactly the next r positions."""
     return _by_place(cluster, "successor lists name the next ones", _wrong_list)
 
 
 def fingers(cluster: Watched) -> Verdict:
-    """Examine whether finger i is the true successor of ``id + 2**i``, for every i."""
+    """Check whether finger i is the true successor of ``id + 2**i``, for every i."""
     return _by_place(cluster, "fingers name the true successors", _wrong_finger)
 
 
 def appendages(cluster: Watched) -> Verdict:
-    """Examine whether every position is on the cycle, and none hangs on to it.
+    """Check whether every position is on the cycle, and none hangs on to it.
 
     The cycle is what following first *alive* successors leads into. Its evidence has
     `appendages`, the names of nodes beside it, and `cycles`, how many there are.
@@ -144,7 +144,7 @@ def load(cluster: Watched, most: float | None = None) -> Verdict:
 
 
 def owners(cluster: Watched, keys: Iterable[int], start: int = 0) -> Verdict:
-    """Examine whether lookups of keys return the position that each belongs to.
+    """Check whether lookups of keys return the position that each belongs to.
 
     `keys`: what to look up, from one alive node after the other. `start`: the place,
     among alive nodes, of the first that asks.

@@ -158,7 +158,7 @@ def tree_reach(degree: int, ttl: int) -> int:
 
 
 def overlay(snapshot: Snapshot) -> Linked:
-    """Return the graph of the links that questions cross, nodes by name."""
+    """Return the graph of the links that carry queries, nodes by name."""
     return linked(snapshot, LINK)
 
 
@@ -198,7 +198,7 @@ def outcome(
 
 
 def asked(records: Iterable[Record], node: str) -> list[bytes]:
-    """Return the ids of the questions that a node has asked, in order."""
+    """Return the ids of the queries that a node has started, in order."""
     return [
         heard.what
         for record in records
@@ -223,7 +223,7 @@ def messages(counters: Counters) -> Counter[str]:
 
 
 def cost(graph: Linked, source: Any, questions: int, ttl: float = inf) -> Verdict:
-    """Examine whether a flood cost exactly what the graph says."""
+    """Check whether a flood cost exactly what the graph says."""
     law = flood(graph, source, ttl).messages
     claim = "the flood cost what the graph says"
     detail = f"{questions:,} messages, and {law:,} were due."
@@ -327,7 +327,7 @@ def truth(snapshot: Snapshot, text: str, asker: str = "") -> set[tuple[str, str]
 def recall(
     snapshot: Snapshot, asker: str, text: str, hits: Iterable[Any], part: bool = False
 ) -> Verdict:
-    """Examine whether a search returned all that is there, and nothing else.
+    """Check whether a search returned all that is there, and nothing else.
 
     `snapshot`: all nodes with their details. `asker`, `text`: who searched, and for
     what. `hits`: what the search returned, with `name` and `address`. `part`: whether

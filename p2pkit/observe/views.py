@@ -46,7 +46,7 @@ def known(snapshot: Snapshot, kind: str | None = ACTIVE) -> Known:
 
 
 def linked(snapshot: Snapshot, kind: str | None = ACTIVE) -> Linked:
-    """Return the same without directions: a link where either end knows the other."""
+    """Return the undirected graph: a link wherever either end knows the other."""
     return known(snapshot, kind).to_undirected()
 
 
@@ -64,7 +64,7 @@ def symmetric(cluster: Watched, kind: str = ACTIVE) -> Verdict:
 
 
 def connected(cluster: Watched, kind: str | None = ACTIVE) -> Verdict:
-    """Examine whether the links of one kind alone join all alive nodes."""
+    """Check whether the links of one kind alone join all alive nodes."""
     graph = linked(cluster.snapshot(), kind)
     claim = f"{kind or 'all'} links join all nodes"
     if not len(graph):
@@ -77,7 +77,7 @@ def connected(cluster: Watched, kind: str | None = ACTIVE) -> Verdict:
 
 
 def filled(cluster: Watched, size: int, kind: str = ACTIVE) -> Verdict:
-    """Examine whether every view holds `size` alive peers, or all others if fewer."""
+    """Check whether every view holds `size` alive peers, or all others if fewer."""
     graph = known(cluster.snapshot(), kind)
     wanted = min(size, len(graph) - 1)
     short = {name: d for name, d in graph.out_degree if d < wanted}

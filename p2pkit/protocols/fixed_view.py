@@ -1,7 +1,7 @@
 """Fixed view: a node that talks to the peers it was given, and to no others.
 
-Who knows whom is then the topology that a run was given, and gossip can be studied
-without a membership protocol below it.
+The overlay is then exactly the run's topology, and gossip can be studied without a
+membership protocol below it.
 """
 
 from __future__ import annotations

@@ -186,7 +186,7 @@ def curve(
     log: bool = False,
     ax: Axes | None = None,
 ) -> Axes:
-    """Draw what changes with `x`: a pale dot a seed, and a line through their middle.
+    """Plot a measurement against `x`: a pale dot per seed, and a line through them.
 
     Parameters
     ----------
@@ -221,7 +221,7 @@ def curve(
 
 
 def say(ax: Axes, title: str, x: str = "", y: str = "", caption: str = "") -> Axes:
-    """Say what a figure shows: the finding, the axes with units, then n and seed.
+    """Label a figure: the finding as title, the axes with units, then n and seed.
 
     What stands at an axis remains if `x` or `y` is empty. The `caption` is small print
     below: how many, which seeds, under which conditions.

@@ -42,7 +42,7 @@ def watch(
     show: bool = True,
     **settings: Any,
 ) -> LiveView:
-    """Show a cluster's overlay, live: nodes, edges and messages while they come and go.
+    """Open a live view of a cluster's overlay: its nodes, edges and messages.
 
     Parameters
     ----------
@@ -122,7 +122,7 @@ def _has_widgets() -> bool:
 
 
 class LiveView:
-    """An overlay that is watched; `watch` makes it.
+    """A live view of an overlay, as returned by `watch`.
 
     Its settings are attributes, to read and to set: `color_by`, `size_by`, `kinds`,
     `paused`, `at_s`, `selected` and `show_dead`, see `watch`. Every control of the

@@ -38,7 +38,7 @@ MOST_NAMES = 32
 def bytes_per_second(
     packets: Any, step_s: float | None = None, ax: Axes | None = None
 ) -> Axes:
-    """Draw the bytes a second on the wire, by type of message.
+    """Plot the bytes per second on the wire, by message type.
 
     `step_s` is the length of a step; a fiftieth of the whole if not given.
     """
@@ -49,7 +49,7 @@ def bytes_per_second(
 
 
 def overhead(ledgers: Mapping[str, Ledger], ax: Axes | None = None) -> Axes:
-    """Draw what each useful byte costs on the wire, a bar a capture, by layer.
+    """Plot the wire bytes per useful byte, by layer, with a bar per capture.
 
     `ledgers` are what ``packets.ledger()`` gave, by what to call each.
     """
@@ -94,7 +94,7 @@ def node_traffic(packets: Any, ax: Axes | None = None) -> Axes:
 
 
 def sizes(packets: Any, ax: Axes | None = None) -> Axes:
-    """Draw how many packets have how many bytes, as a histogram."""
+    """Plot a histogram of packet sizes."""
     found = packet_sizes(packets)
     ax = axes_or_new(ax)
     whole = sum(found.values())
@@ -186,7 +186,7 @@ def table_of(packets: Any) -> pd.DataFrame:
 
 
 def byte_rates(packets: Any, step_s: float | None = None) -> Rates:
-    """Return the bytes a second on the wire, by type of message.
+    """Return the bytes per second on the wire, by message type.
 
     Packets of TCP are called by what they do: ``tcp data``, ``tcp ack``, ...
 
@@ -233,7 +233,7 @@ def node_bytes(packets: Any) -> dict[str, NodeBytes]:
 
 
 def packet_sizes(packets: Any) -> dict[int, int]:
-    """Return how many packets have how many bytes on the wire, by bytes."""
+    """Return the number of packets of each size on the wire."""
     sizes, counts = np.unique(table_of(packets).wire_bytes, return_counts=True)
     return dict(zip(sizes.tolist(), counts.tolist(), strict=True))
 

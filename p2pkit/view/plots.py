@@ -100,7 +100,7 @@ def traffic(
     step_s: float | None = None,
     ax: Axes | None = None,
 ) -> Axes:
-    """Draw what was sent a second, by type of message; see `series.rates`."""
+    """Plot the sending rate by message type; see `series.rates`."""
     ax = draw_rates(series.rates(source, what, step_s), axes_or_new(ax))
     unit = "messages/s" if what == "messages" else "payload bytes/s"
     ax.set_ylabel(unit)
@@ -109,7 +109,7 @@ def traffic(
 
 
 def draw_rates(rates: series.Rates, ax: Axes) -> Axes:
-    """Draw rates over time, a staircase a type."""
+    """Plot rates over time, as one step curve per type."""
     edges_s, by_kind = rates
     curves = _curves(by_kind)
     colors = message_colors(curves)

@@ -103,7 +103,7 @@ def moves(
     keys: Iterable[Key],
     ax: Axes | None = None,
 ) -> Axes:
-    """Draw which keys move: a row a change, a line a key, dark where its owner changed.
+    """Draw which keys move: a row per change, a line per key, dark if it moved.
 
     Parameters
     ----------

@@ -40,7 +40,7 @@ Sample = tuple[float, Counters]
 
 
 def rates(source: Any, what: str = "messages", step_s: float | None = None) -> Rates:
-    """Return how much was sent a second, by type of message.
+    """Return the sending rate per second, by message type.
 
     Parameters
     ----------
@@ -157,7 +157,7 @@ def coverage(trace: Iterable[Record], news: Any) -> list[tuple[float, int]]:
 
 
 def degrees(overlay: Any) -> dict[int, int]:
-    """Return how many nodes have how many neighbors, either way, by degree."""
+    """Return the degree distribution, treating links as undirected."""
     links = overlay_of(overlay).to_undirected(as_view=True)
     ours = [name for name, data in links.nodes.data() if data.get("state") != "foreign"]
     return dict(sorted(Counter(links.degree(name) for name in ours).items()))
@@ -178,12 +178,12 @@ def loads(overlay: Any, by: str = "load") -> dict[str, float]:
 
 
 def said_of(by: str) -> str:
-    """Return what a measure is, as an axis says it."""
+    """Return the axis label of a measure."""
     return MEASURES[by][0] if by in MEASURES else by
 
 
 def lorenz(values: Iterable[float]) -> list[tuple[float, float]]:
-    """Return which share of the whole the lowest share of the values have.
+    """Return the Lorenz curve: the share of the total held by the lowest values.
 
     Examples
     --------

@@ -57,7 +57,7 @@ class Sides(NamedTuple):
 
 
 class Routers:
-    """What ``cluster.routers`` gives. Nodes are named by their index or their name."""
+    """The NATs of a cluster (``cluster.routers``); nodes are given by index or name."""
 
     def __init__(self, run: Run, layout: Layout, folder: Path | None) -> None:
         self._run, self._layout, self._folder = run, layout, folder

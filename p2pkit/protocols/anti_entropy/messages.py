@@ -1,9 +1,10 @@
-"""Messages of anti-entropy: sums; clocks where sums differ; the versions themselves.
+"""Messages of anti-entropy: checksums, clocks where those differ, then versions.
 
-A datagram holds sums of all that a node has, but not the clock of every key. So keys
-fall into buckets by their hash, and whoever is called names clocks only for buckets
-whose sums differ. Each part of these says which span of keys it is complete for, so
-that a part that is lost takes nothing else along. Read next: ``node.py``.
+A datagram can hold checksums of a node's data, but not the clock of every key. So keys
+are hashed into buckets, and the responder sends clocks only for buckets whose checksums
+differ. Each part states the key range that it covers, so losing one does not affect the
+others.
+Read next: ``node.py``.
 """
 
 from __future__ import annotations

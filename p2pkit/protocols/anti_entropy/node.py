@@ -1,7 +1,8 @@
-"""Anti-entropy: call a random peer now and then, and make up the difference.
+"""Anti-entropy: periodically reconcile all data with a random peer.
 
-What it shows: what one round does not mend a later one does, so no update is missed
-for good. A round costs its calls even when nothing is new; rumors run ahead of it.
+What it shows: a difference that one round misses is fixed by a later one, so every
+update eventually arrives. A round costs messages even when nothing has changed, and
+rumor mongering is faster.
 Source: Demers et al., "Epidemic Algorithms for Replicated Database Maintenance",
 PODC 1987, section 1.3. Simplified: deletions are kept for ever (their death
 certificates are not aged).

@@ -1,4 +1,4 @@
-"""Push-sum: halve what you hold, keep one half, send the other to anybody.
+"""Push-sum: halve the sum and weight, keep one half, send the other to a random peer.
 
 What it shows: values and weights travel alike, so their quotient tends to the mean at
 every node, and no exchange has to be answered. What is lost takes its weight along.

@@ -1,4 +1,4 @@
-"""What a Bitcoin node is told, and what it reports."""
+"""Settings and events of a Bitcoin node."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""The mempool: payments that wait for a block.
+"""The mempool: transactions that wait for a block.
 
-What it shows: of two that spend one coin a node keeps the first it saw, so mempools
-differ and settle nothing. Room is scarce, and goes to who pays most for a byte.
+What it shows: of two transactions that spend the same coin a node keeps the first it
+saw, so mempools differ and settle nothing. Space is limited, and goes to the highest
+fee per byte.
 Source: Nakamoto 2008, section 5; Bitcoin Core's policy, without replace-by-fee.
 Read next: ``mining.py``.
 """

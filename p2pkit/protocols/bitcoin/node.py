@@ -1,4 +1,4 @@
-"""A Bitcoin node: its parts, and its verbs."""
+"""A Bitcoin node: its components and public methods."""
 
 from __future__ import annotations
 

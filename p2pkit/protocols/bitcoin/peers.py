@@ -1,7 +1,7 @@
-"""Peers: the handshake, and what a node remembers of each stream.
+"""Peers: the handshake, and a node's state for each connection.
 
-What it shows: nobody proves who they are. A peer is judged by what it sends, and all
-that can be taken from it is its connection.
+What it shows: peers are not authenticated. A peer is judged by what it sends, and the
+only penalty is disconnection.
 Source: Bitcoin's peer-to-peer protocol: version, verack, ping.
 Read next: ``download.py``.
 """

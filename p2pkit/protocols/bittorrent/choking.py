@@ -1,8 +1,8 @@
-"""Choking: whom to give to, for nobody can give to all at once.
+"""Choking: choosing the few peers to upload to.
 
-What it shows: tit for tat. Who gives most gets most, and a slot on trial finds those
-who would give if they had something. A peer that has all cannot be paid: it serves in
-turn.
+What it shows: tit for tat. The peers that upload most to us get most, and an optimistic
+unchoke finds peers that would upload if they had something. A seeder needs nothing in
+return, so it serves peers in turn.
 Source: B. Cohen, "Incentives Build Robustness in BitTorrent", 2003, section 3; BEP 3
 for the times. Simplified: the trial goes to whoever waits longest, not to any, so that
 all get an equal share of it.

@@ -1,8 +1,8 @@
-"""Encryption: for peers that talk to nobody who talks openly.
+"""Message stream encryption, for peers that refuse plaintext connections.
 
-What it shows: two that have never met agree on a secret while everybody listens, and
-whoever does not know the torrent's name cannot even tell that it is one. That hides the
-protocol from a network; it does not tell who the other is, so a hash still has to.
+What it shows: two peers agree on a secret over a public channel, and an observer
+without the infohash cannot even recognize BitTorrent. This hides the protocol from the
+network but does not authenticate the peer, so piece hashes are still needed.
 Source: Message Stream Encryption, as clients speak it: a key exchange by Diffie and
 Hellman, then RC4. We call openly, and again like this if the other hangs up.
 Read first: ``messages.py``. Read next: ``node.py``, which gives the names.

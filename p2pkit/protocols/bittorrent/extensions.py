@@ -1,8 +1,8 @@
-"""Extensions: what peers say beside pieces, by names that each of them numbers.
+"""The extension protocol: additional messages, numbered by each peer.
 
-What it shows: two extensions make a bare hash enough. One tells peers of each other, so
-that whoever knows one soon knows all; the other sends what the hash stands for. Who
-knows the hash needs no trust: a false info dictionary has another one.
+What it shows: two extensions make an infohash sufficient. Peer exchange spreads
+addresses, so one peer leads to all; metadata exchange sends the info dictionary. No
+trust is needed, because a false dictionary has a different hash.
 Source: BEP 10 (the extension protocol), BEP 11 (peer exchange), BEP 9 (metadata from
 peers). Metadata is asked of one peer at a time, so that a liar is known by its lie.
 Read next: ``node.py``.

@@ -1,7 +1,7 @@
-"""Giving: answering those whom we do not choke, one after the other.
+"""Uploading: serving the requests of unchoked peers, one at a time.
 
-What it shows: a peer has one line for all. So it gives to few at a time, and a seeder,
-which has to send each piece once, suggests those that nobody has yet.
+What it shows: all uploads share one link. So a peer serves few at a time, and a seeder,
+which must send each piece once, suggests those that no other peer has yet.
 Source: BEP 3; BEP 6 for suggestions and refusals.
 Read first: ``choking.py``. Read next: ``exchange.py``.
 """

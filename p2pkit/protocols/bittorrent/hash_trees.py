@@ -1,7 +1,7 @@
-"""Hash trees: version 2 of torrents, where one hash a file answers for every block.
+"""Merkle trees of version 2 torrents: one root hash per file covers every block.
 
-What it shows: whoever knows the top of a tree can check any part of it that strangers
-send. So a link is enough to begin with, and files that are equal have equal hashes.
+What it shows: the root is enough to verify any part that an untrusted peer sends. So a
+magnet link is enough to start, and identical files have identical hashes.
 Source: BEP 52. Blocks of 16 KiB are the leaves, and each piece is a subtree; where a
 file ends, zeros fill the tree up. Hashes that a link does not bring are asked of one
 neighbor at a time, so that a liar is known by its lie.

@@ -1,7 +1,7 @@
-"""Tracker: tells the peers of a torrent where the others are.
+"""Tracker: gives the peers of a torrent each other's addresses.
 
-What it shows: one that everybody asks is simple and exact, and it sees who wants what.
-It never touches the content, so a small machine serves a million peers.
+What it shows: a central server is simple and exact, and sees which peer wants what. It
+never touches the content, so a small machine can serve a million peers.
 Source: BEP 3 (trackers), BEP 23 and BEP 7 (compact lists of peers, of IPv4 and IPv6),
 BEP 48 (scrape). Simplified: a peer is listed at the host that it asks from, whatever it
 says of itself.

@@ -1,8 +1,8 @@
-"""Asking a tracker over UDP: two datagrams there, two back, and no connection.
+"""The UDP tracker protocol: two round trips and no connection.
 
-What it shows: whoever can send one datagram can write any sender on it. So the first
-answer is a number that only the true owner of an address hears, and no question without
-it counts: a tracker cannot be made to list, or to flood, somebody else.
+What it shows: a datagram's source address can be spoofed. So the first response is a
+connection id that only the address's real owner receives, and requests without it are
+ignored: a tracker cannot be made to list or flood a third party.
 Source: BEP 15. Left out: what BEP 41 appends.
 Read first: ``tracker.py``, which answers.
 """

@@ -1,8 +1,8 @@
 """The project's memory: accounts, hosts, batches, work units and their tasks.
 
 What it shows: how a server survives being killed. All that a request changes is
-committed at once, before the answer leaves. So a host is never told what the project
-could forget, and a host that was told nothing asks again.
+committed at once, before the answer leaves. So a host never receives what the project
+could forget, and a host without a response retries.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
 """Files: how a task is described, fetched, and its output handed in.
 
-What it shows: nobody may fill the project's disk. A task comes with a certificate for
-one file of a bounded size. Transfers in both directions go on where they broke off.
-Source: BOINC's scheduler reply and its file upload protocol.
-Read next: ``signing.py``.
+What it shows: no volunteer may fill the project's disk. A task comes with a certificate
+for one file of a bounded size. Transfers in both directions are resumable. Source:
+BOINC's scheduler reply and its file upload protocol. Read next: ``signing.py``.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
 """The scheduler: which unit a host gets, and what happens if it never answers.
 
-What it shows: a project cannot call a volunteer, nor tell a slow one from one that has
-left. It waits to be asked, sets a deadline, and then gives the unit to somebody else.
-Source: D. Anderson, E. Korpela, R. Walton, "High-Performance Task Distribution for
-Volunteer Computing", 2005. Backup copies are Sarmenta's eager scheduling, not BOINC's.
-Read next: ``validator.py``.
+What it shows: a project cannot call a volunteer, nor distinguish a slow one from one
+that has left. It waits to be asked, sets a deadline, and then gives the unit to another
+host. Source: D. Anderson, E. Korpela, R. Walton, "High-Performance Task Distribution
+for Volunteer Computing", 2005. Backup copies are Sarmenta's eager scheduling, not
+BOINC's. Read next: ``validator.py``.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Inputs and results as bytes: JSON, with a tag for each type that JSON lacks.
 
-Results come from strangers, so they are never unpickled. Votes are counted on these
-bytes, without reading them. This file is also the first half of every
-program that is sent out, and needs nothing but Python.
+Results come from untrusted hosts, so they are never unpickled. Votes are counted on
+these bytes, without reading them. This file is also the first half of every program
+that is sent out, and needs nothing but Python.
 """
 
 from __future__ import annotations

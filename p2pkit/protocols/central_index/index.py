@@ -1,9 +1,9 @@
-"""Index: the server's half. It lists who is there and what they have, and answers.
+"""The index server: it lists peers and their files, and answers searches.
 
-What it shows: every question takes two messages and finds all there is; and the index
-pays for all of it, sees all of it, and takes all of it along when it dies. Words lead
-to the files whose names have them, and a file to its peers, by the stream that each
-holds: an index keeps nothing that nobody stands for. Read next: ``peer.py``.
+What it shows: every query takes two messages and finds every match; but the index bears
+the whole load, sees everything, and is a single point of failure. Words map to files,
+and files to the connections of their peers, so no entry outlives its peer.
+Read next: ``peer.py``.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Messages: what peers and their index tell each other, and how it looks in bytes.
+"""The messages between peers and their index, and their wire format.
 
 Each has length and kind, two bytes each, little-endian, and a line of text. In a line
 texts stand in quotes and numbers do not; the address of a host is the number that its

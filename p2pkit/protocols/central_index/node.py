@@ -1,4 +1,4 @@
-"""Central index: one node knows who has what, and everybody asks it.
+"""Central index: one node lists all files, and every search goes to it.
 
 What it shows: the fastest search there is, and its price. Two messages find whatever
 exists anywhere; one node does all the work, and without it nothing is found, though

@@ -1,9 +1,9 @@
-"""Peer: its half of a central index. It logs in, lists its files, asks, and fetches.
+"""A peer of a central index: it logs in, lists its files, searches and downloads.
 
-A peer knows some addresses. Who is no index sends it on, as Napster's entrance did; who
-is gone is tried again, until it is let in. Questions have no number: an index answers
-them one after the other, in their order. Files come straight from the peers that the
-index has named, so whoever has found one gets it without the index.
+A peer starts with some addresses. A node that is not the index redirects it, as
+Napster's entry server did; an unreachable one is retried until login succeeds. Queries
+have no id, because the index answers them in order. Files come directly from the peers
+that the index named, without the index.
 Read first: ``index.py``. Read next: ``node.py``.
 """
 

@@ -1,9 +1,9 @@
-"""Joining: how a node takes its positions on the ring, stays there, and leaves.
+"""Membership: how a node joins the ring, maintains its positions, and leaves.
 
-What it shows: to join is to look up one's own id. The answer names the successor;
-stabilizing does the rest, and a newcomer's keys come from that successor. A goodbye is
-a hint: whoever hears it asks whether the node is still a member, so nobody can be sent
-away by a forged one; from then on we refuse to be.
+What it shows: a node joins by looking up its own id. The result is its successor, which
+hands over its keys; stabilization does the rest. A leave message is only a hint: the
+receiver asks the node whether it is still a member, so a forged one cannot remove it. A
+node that has left refuses that query.
 Source: I. Stoica et al., "Chord", ToN 2003, figure 6, sections 4.4 and 5.3.3.
 Read next: ``reunion.py``, ``values.py``.
 """

@@ -1,9 +1,9 @@
-"""Lookup: the walk to the node a key belongs to, as an object that is stepped.
+"""Lookup: finding the successor of a key, as a state machine.
 
-What it shows: ask the nearest node known *before* the key for nearer ones; the last
-one knows who *follows* the key; and that one is asked too, for it may be dead or may
-know a newcomer between. Whoever is late gives way to the next best, whoever fails is
-gone around, so a lookup survives as long as it knows one living way.
+What it shows: query the closest known node *before* the key for closer ones. The last
+of them knows the node that *follows* the key, which is queried too, since it may be
+dead or know a new node in between. A slow or failed node is bypassed, so a lookup
+succeeds as long as it knows one live path.
 Source: I. Stoica et al., "Chord", ToN 2003, sections 4.3 and 5.3, and 6.1 for the two
 styles, iterative and recursive.
 Read next: ``peers.py``, ``fingers.py``, ``node.py``.

@@ -1,7 +1,7 @@
-"""Peers: asking them, and telling who does not answer.
+"""Peers: sending requests and reporting peers that time out.
 
-What it shows: who is *there* is only known from answers to questions of ours, which
-repeat a number that nobody else saw; whoever does not answer leaves every table.
+What it shows: only a response that echoes our secret request id proves a peer alive. A
+peer that does not respond is removed from every table.
 Read first: ``ring.py``. Read next: ``node.py``.
 """
 

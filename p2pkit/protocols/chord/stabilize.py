@@ -1,12 +1,11 @@
-"""Stabilizing: how positions find their place, and how the ring mends itself.
+"""Stabilization: how positions find their place, and how the ring repairs itself.
 
-What it shows: nobody is told where it belongs. A newcomer only learns its successor;
-then each position keeps asking its successor who stands before it, and moves closer.
-Whatever joins and fails meanwhile, these few rules lead back to one ordered ring.
-Where published Chord goes wrong, and this does not: a successor is believed after it
-has answered, never before; its list is taken over as it is, so no dead head comes in
-and nobody is skipped. Safe as long as r + 1 members stay. The predecessor is looked
-after in ``rectify.py``.
+What it shows: no coordinator assigns places. A new node learns only its successor; then
+each position periodically asks its successor for its predecessor, and adopts it if it
+is closer. Despite joins and failures, these rules converge to one ordered ring.
+Two corrections to published Chord: a successor is adopted only after it has responded,
+and its list is copied unchanged, so no dead node heads the list and none is skipped.
+This is safe while r + 1 members stay up. ``rectify.py`` maintains the predecessor.
 Source: I. Stoica et al., "Chord", ToN 2003, figure 6; P. Zave, 2017, section 4.
 Read next: ``rectify.py``, then ``joining.py``.
 """

@@ -1,4 +1,4 @@
-"""Settings of servents, and what they report to whoever watches."""
+"""Settings and events of servents."""
 
 from __future__ import annotations
 

@@ -1,10 +1,10 @@
-"""Election: who is an ultrapeer and who a leaf, decided by each for itself.
+"""Ultrapeer election: each servent decides its own role.
 
-What it shows: nobody counts votes. A servent with a good line that has been here for
-a while offers to be an ultrapeer. Whoever it meets knows whether its own places for
-leaves run short, and says so in a header: if not, the newcomer is its leaf. A leaf
-that finds no free place, and is able to, becomes an ultrapeer. One that is not able is
-turned away, and then the ultrapeer asks one of its leaves to serve as well.
+What it shows: there is no vote. A servent with enough bandwidth and uptime offers to be
+an ultrapeer. The ultrapeer that it contacts reports in a header whether its leaf slots
+are running out; if not, the new node becomes its leaf. A capable leaf that finds no
+free slot becomes an ultrapeer. An incapable one is refused, and the ultrapeer then asks
+one of its own leaves to become an ultrapeer.
 Source: A. Singla and C. Rohrs, "Ultrapeers: Another Step Towards Gnutella Scalability",
 Lime Wire LLC (2002), sections 2 and 3. Read next: ``ultrapeer.py``.
 """

@@ -1,8 +1,8 @@
-"""Library: what a servent answers questions with, its files and those next door.
+"""Library: the files that a servent matches queries against.
 
-A file matches if its name has every word of the question, in any order and case. With
-one-hop replication neighbors tell each other what they share; then each answers for the
-others, and a walker need only come near.
+A file matches if its name has every word of the query, in any order and case. With
+one-hop replication, neighbors exchange file lists and answer for each other, so a
+walker only has to come within one hop.
 Source: RFC-Gnutella 0.6, section 2.2.7.3; Y. Chawathe et al., "Making Gnutella-like P2P
 Systems Scalable", SIGCOMM 2003, section 3.2.
 """

@@ -1,13 +1,14 @@
-"""Links: the streams of one servent, and the three blocks of text that make one a link.
+"""Links: a servent's connections and their three-step handshake.
 
-Who opened a stream says ``GNUTELLA CONNECT/0.6`` and what it can do; the other answers
-200, or 503 and whom else to try; the first says 200 as well, and from then on both send
-messages. Version 0.4 had two lines and no headers; it is still answered. A crawler says
-that it is one, is told who our peers are, and goes.
+The initiator sends ``GNUTELLA CONNECT/0.6`` and its capabilities. The other side
+responds 200, or 503 with addresses to try. The initiator confirms with 200, and then
+both send messages. The two-line handshake of version 0.4 is also accepted. A crawler
+identifies itself, receives our list of peers, and disconnects.
 
-There is one port for everything: a stream of another is a link, a request for a file or
-an offer of one, which its first line tells. Until then it costs little, and may not
-last long. Source: RFC-Gnutella 0.6, section 2.1. Read next: ``upkeep.py``.
+One port serves everything: the first line of an incoming connection shows whether it is
+a link, a file request or a file push. Until then it has few resources and a short
+timeout.
+Source: RFC-Gnutella 0.6, section 2.1. Read next: ``upkeep.py``.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Messages: what servents tell each other, once a stream is open.
+"""The messages that servents exchange over a link.
 
-All but the handshake begin with the same 23 bytes: an id, a type, how far the message
-may still go, how far it has come, and the length of what follows.
+All but the handshake start with the same 23-byte header: id, type, time to live, hop
+count and payload length.
 Source: "The Gnutella Protocol Specification v0.4" (Clip2, 2001), and "RFC-Gnutella
 0.6" (Klingberg and Manfredi, 2002), section 2. How each looks in bytes: ``wire.py``.
 Read next: ``links.py``, then ``servent.py``.

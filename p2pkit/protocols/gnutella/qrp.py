@@ -1,8 +1,8 @@
-"""Query routing: a leaf says in a few kilobytes which words its files have.
+"""Query routing (QRP): a leaf summarizes its files' keywords in a few kilobytes.
 
-Each word falls into one slot of a table, by a hash that everybody computes alike. Who
-has the table of a leaf spares it every question with a word whose slot is empty. Tables
-of two sizes go together: the hash for the smaller one is the same with fewer bits.
+A common hash function maps each word to one slot of a table. An ultrapeer does not
+forward a query to a leaf if any of its words has an empty slot. Tables of different
+sizes are compatible: the smaller one uses fewer bits of the same hash.
 Source: C. Rohrs, "Query Routing for the Gnutella Network", version 1.0 (2002), section
 3.5 and the appendix. Tables of leaves are not passed on, as its note of 2002 says.
 Read next: ``query_table.py``, ``query_tables.py``.

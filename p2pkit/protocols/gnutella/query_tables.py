@@ -1,10 +1,10 @@
-"""Query tables of one servent: its own, which it sends, and those of its peers.
+"""A servent's query routing tables: its own, and those of its peers.
 
-A leaf tells its ultrapeers the words of its files. An ultrapeer tells other ultrapeers
-its own words and those of its leaves, all in one table; that is the last hop, and no
-table goes further. Changes are sent together, as a patch, which is deflated as a whole
-and cut into pieces. Whatever a peer sends, a table takes no more than `MAX_BITS` allow,
-and the pieces of a patch no more than the patch itself may have.
+A leaf sends its keywords to its ultrapeers. An ultrapeer sends other ultrapeers one
+table with its own keywords and those of its leaves; tables travel no further, so they
+filter only the last hop. Changes are batched into a patch, which is compressed and then
+split into pieces. A received table is bounded by `MAX_BITS`, and the pieces of a patch
+by the size of a whole patch.
 Read first: ``query_table.py``.
 """
 

@@ -1,8 +1,8 @@
-"""Router: the way of questions through one servent, and of hits back.
+"""Router: forwards queries, and returns hits along the reverse path.
 
-A question is remembered by its id, with the stream it came by: a second time it is no
-news, and its hits go back there. Whom it goes to next is its rule's to say. The memory
-is bounded: a question that was forgotten is news again, and its hits are lost.
+A query is remembered by its id, with its incoming link, to drop duplicates and route
+hits back. Its search rule chooses where it goes next. The table is bounded: an evicted
+query counts as new again, and its hits are lost.
 Source: RFC-Gnutella 0.6, section 2.2.7.1. Read next: ``rules.py``.
 """
 

@@ -1,12 +1,11 @@
-"""Rules: ways of searching, which may be exchanged while everything else stays.
+"""Search rules: interchangeable strategies on one overlay.
 
-A rule has two halves. Where a question is asked, a `Rule` sends it off and says what
-is done until the search ends. Where it is heard, a `Course` passes it on. Most courses
-ride in the question, in an extension of ours (GGEP) that others pass over: so one
-overlay serves every rule at once, and a servent that nobody here wrote floods what it
-is allowed to, by TTL.
+A rule has two halves. At the originator, a `Rule` sends the query and controls the
+search. At every other node, a `Course` forwards it. Most courses travel in the query,
+in our own GGEP extension, which other servents ignore. So one overlay serves all rules
+at once, and a third-party servent simply floods within the TTL.
 
-A rule of your own is a subclass of each, given to a servent of your own as `courses`.
+To add a rule, subclass both and pass the course to your servent as `courses`.
 Read next: ``flooding.py``, ``expanding_ring.py``, ``random_walk.py``.
 """
 

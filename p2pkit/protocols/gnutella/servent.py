@@ -1,7 +1,7 @@
-"""Gnutella: a servent, server and client in one, which knows no files but its own.
+"""Gnutella: a servent is both server and client, and knows only its own files.
 
-What it shows: search without any index. Neighbors are whoever there was; a question
-goes from neighbor to neighbor, and its answers find back by the way it came.
+What it shows: search without an index. Neighbors are arbitrary; a query is forwarded
+from neighbor to neighbor, and hits return along the reverse path.
 Source: RFC-Gnutella 0.6 (Klingberg and Manfredi, 2002).
 Read first: ``messages.py``. Read next: ``router.py``, ``rules.py``, ``flooding.py``.
 """

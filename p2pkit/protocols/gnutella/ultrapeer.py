@@ -1,8 +1,9 @@
-"""Supernodes: ultrapeers search for leaves, and leaves are left alone.
+"""Supernodes: ultrapeers search on behalf of their leaves.
 
-What it shows: between everybody and one server there is a middle. Those who can bear it
-carry the search; the others are linked to a few of them, say which words they have, and
-hear only what they can probably answer. When an ultrapeer dies its leaves find another.
+What it shows: a middle ground between flooding and a central server. Capable nodes
+carry the search traffic. The others connect to a few of them, upload their keywords,
+and receive only queries that they can probably answer. When an ultrapeer fails, its
+leaves find another.
 Source: Singla and Rohrs, "Ultrapeers" (2002); Rohrs, "Query Routing" (2002); Fisk,
 "Dynamic Query Protocol" (2003). Read first: ``servent.py``, ``election.py``.
 Read next: ``query_tables.py``, ``dynamic_guide.py``.

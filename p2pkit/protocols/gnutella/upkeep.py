@@ -1,14 +1,13 @@
-"""Upkeep: how a servent gets its links, and keeps them.
+"""Maintenance: how a servent opens and keeps its links.
 
-It tries addresses it has heard of, a few at a time, until it has enough links. Nobody
-decides what the overlay looks like; old servents end up with many links. A link over
-which nothing came for a while is asked for a sign of life, by a Ping that goes no
-further, and closed if there is none. Who has nobody left to try asks its neighbors whom
-they know.
+It tries known addresses, a few at a time, until it has enough links. No node controls
+the topology; old servents end up with many links. An idle link is probed with a Ping
+that is not forwarded, and closed if there is no response. A servent with no addresses
+left asks its neighbors for more.
 
-In version 0.4 every Ping was flooded and every servent answered it: half of all
-traffic. Since then a servent answers for others out of its host cache. Pongs that
-nobody asked for are refused, for they are how a cache is filled with lies.
+In version 0.4 every Ping was flooded and answered by every servent, which made half of
+all traffic. Since then a servent answers from its host cache. Unsolicited Pongs are
+rejected, because they could poison the cache.
 Source: RFC-Gnutella 0.6, section 2.2.4; C. Rohrs and V. Falco, "Pong caching" (2001).
 """
 

@@ -1,10 +1,10 @@
-"""Healing: an overlay that fell apart grows together again, though all views are full.
+"""Partition healing: a split overlay reconnects even though all views are full.
 
-What it shows: repair fills free places, and once each part has filled its own, nobody
-has a reason to call the other side. Two things betray that there is one: neighbors that
-were lost without a word, as in a cut; and spare peers whose shuffles never come by,
-while those of the same few come again and again. We call one of them and insist. Those
-who make room look for others, and so many links come to lead across.
+What it shows: repair only fills free slots, so once both sides are full, neither
+contacts the other. Two signs reveal a split: neighbors that were lost silently, as in a
+partition; and passive peers whose shuffles never arrive, while those of the same few
+peers keep arriving. We send one of them a high-priority request. The nodes that it
+displaces seek new neighbors, so more links come to cross the split.
 Source: the HyParView paper has neither; serf calls the lost, see ``swim/healing.py``.
 Read next: ``node.py``.
 """

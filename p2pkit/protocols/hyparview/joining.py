@@ -1,8 +1,8 @@
-"""Joining: a newcomer is handed on by random walks, and linked where they end.
+"""Joining: random walks carry a new node's request, and it links where they end.
 
-What it shows: the contact takes the newcomer in at once and sends it on a random walk
-through each of its neighbors. So a newcomer gets links all over the overlay, and a
-contact known to everybody is not linked to everybody.
+What it shows: the contact accepts the new node at once, and starts a random walk
+through each of its neighbors. So the new node gets links all over the overlay, and a
+well-known contact does not end up linked to every node.
 Source: J. Leitao, J. Pereira, L. Rodrigues, "HyParView", DSN 2007, section 4.2.
 Differs: a join is answered, so that the newcomer knows; contacts not needed become
 spare peers; a join waits a random moment, for many nodes that join through one contact

@@ -1,10 +1,9 @@
 """CIDs: a block is named by its hash, and the name says how it was made.
 
-What it shows: whoever has the name can check the bytes, wherever they came from. A CID
-is version, codec (how to read the block), hash function, length and digest. Version 0
-is the last three alone, and always means dag-pb and SHA-256.
-Source: the CID, multihash and multibase specifications of multiformats.
-Read next: ``chunkers.py``.
+What it shows: the name is enough to verify the bytes, wherever they came from. A CID is
+version, codec (how to read the block), hash function, length and digest. Version 0 is
+the last three alone, and always means dag-pb and SHA-256. Source: the CID, multihash
+and multibase specifications of multiformats. Read next: ``chunkers.py``.
 """
 
 from __future__ import annotations

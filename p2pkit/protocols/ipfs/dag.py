@@ -1,4 +1,4 @@
-"""A store of blocks, and the bounds on a DAG that a stranger has made.
+"""A block store, and limits on untrusted DAGs.
 
 What it shows: a hash proves that these are the bytes that were named, not that they are
 harmless. Five blocks that each link a thousand times to the next are a valid file of a

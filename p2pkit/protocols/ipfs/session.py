@@ -1,10 +1,9 @@
 """A session: fetch a root, then what it links to, until nothing is missing.
 
 What it shows: trust flows down the DAG. Each verified block names the next ones, which
-are then fetched side by side, from anybody. What the store has is never asked for, so a
-second version of a folder costs what has changed.
-Source: the Bitswap specification; Benet, "IPFS", 2014, section 3.5.
-Read next: ``node.py``.
+are then fetched in parallel, from any peer. What the store has is never asked for, so a
+second version of a folder costs what has changed. Source: the Bitswap specification;
+Benet, "IPFS", 2014, section 3.5. Read next: ``node.py``.
 """
 
 from __future__ import annotations

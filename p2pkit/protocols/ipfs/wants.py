@@ -1,7 +1,7 @@
 """Wants: ask all neighbors who has a block, and one of them for it.
 
-What it shows: want-have is cheap and goes to everybody; want-block goes to the holder
-with the least to do. So a block comes once, and fast peers are asked most.
+What it shows: want-have is cheap and goes to all neighbors; want-block goes to the
+holder with the least to do. So a block comes once, and fast peers are asked most.
 Source: de la Rocha, Dias and Psaras, "Accelerating Content Routing with Bitswap", 2021.
 Read next: ``ledger.py``.
 """

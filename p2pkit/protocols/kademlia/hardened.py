@@ -1,11 +1,11 @@
-"""Hardened: what makes it dear to stand beside a key, each a setting of its own.
+"""Defenses against Sybil and eclipse attacks, each enabled by its own setting.
 
-Ids cost an attacker nothing; addresses in many networks, and the trust of many peers,
-do. `max_per_net` gives one network few places, `paths` lets no liar mislead a whole
-lookup, and `bep42` ties an id to its address. Without them `make_table` and
-`make_lookup` return what ``table.py`` and ``lookup.py`` show.
-Where it breaks: whoever has k networks, and so *is* nearest to the key, is at the end
-of every path.
+Ids are free for an attacker; addresses in many subnets and the trust of many peers are
+not. `max_per_net` limits the contacts per subnet, `paths` keeps one malicious node from
+misleading a whole lookup, and `bep42` ties an id to its address. Without them
+`make_table` and `make_lookup` return the classes of ``table.py`` and ``lookup.py``.
+The limit: an attacker with k subnets really is closest to the key, and so ends every
+path.
 """
 
 from __future__ import annotations

@@ -3,12 +3,11 @@
 A query has ``y`` = ``q``, its method in ``q`` and its arguments in ``a``; a reply has
 ``y`` = ``r`` and its values in ``r``; an error ``y`` = ``e``, a code and a text.
 
-Everything a stranger may send is checked here, once: lengths, ranges and types;
-unknown fields are ignored. A query that breaks a rule becomes `Unanswerable`, for its
-sender deserves an error; whatever else is malformed raises `RemoteProtocolError`, whose
-few reasons drivers count.
-Source: BEP 5 "KRPC Protocol" and "Contact Encoding", and the BEPs named in
-``messages.py``.
+All incoming data is validated here, once: lengths, ranges and types; unknown fields are
+ignored. A query that breaks a rule becomes `Unanswerable`, because its sender should
+get an error; whatever else is malformed raises `RemoteProtocolError`, whose few reasons
+drivers count. Source: BEP 5 "KRPC Protocol" and "Contact Encoding", and the BEPs named
+in ``messages.py``.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
-"""Peers: asking them, and keeping the table true to how they answer.
+"""Peers: sending requests, and updating the routing table from the responses.
 
-What it shows: a peer enters the table when it has answered *us*, at the address we
-sent to, with a transaction id that nobody else saw. Whoever asks us, or is named by
-others, is at most worth a ping, for its address may be forged. Contacts that we doubt,
-or have not heard from for long, are pinged until the time-out: they come back, or go
-for good. So is a full bucket's oldest contact before it may be replaced.
+What it shows: a peer enters the routing table only after it has answered *our* request,
+from the address we used, with the secret transaction id. A peer that queries us or is
+named by others is at most pinged, because its address may be spoofed. Questionable or
+long-silent contacts are pinged until they respond or time out, as is the oldest contact
+of a full bucket before it is replaced.
 Source: "Kademlia", IPTPS 2002, section 2.2; BEP 5 "Routing Table".
 Read next: ``walk.py``.
 """

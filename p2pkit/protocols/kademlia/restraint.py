@@ -1,12 +1,12 @@
-"""Restraint: a long answer goes only to an address that has proved itself.
+"""Amplification defense: long responses go only to verified addresses.
 
-What it shows: whoever forges the source of a query has the answer sent to a victim, and
-an answer may be ten times as long as its query: that is amplification. A node cannot
-see the forgery, but it can ask. A ping to the address is shorter than the query, and
-only who lives there repeats its transaction id; then the long answer follows.
-Differs from BEP 5, where everybody is answered at once. It costs two messages and a
-round trip with each peer that we have not heard from for `PROOF_S`. A read-only peer
-answers no ping, so it gets what is short, without contacts or values.
+What it shows: a query with a spoofed source sends the response to a victim, and a
+response can be ten times as long as the query. A node cannot detect the spoofing, but
+it can ping the address first. The ping is shorter than the query, and only the real
+owner can echo its transaction id; then the long response follows.
+This differs from BEP 5, which answers every query at once. It costs two messages and a
+round trip for each peer not seen for `PROOF_S`. A read-only peer answers no ping, so it
+gets short responses, without contacts or values.
 Source: the same idea as in RFC 9000, section 8: three times what came in, until the
 address is proved; RFC 7873 does it with cookies.
 """

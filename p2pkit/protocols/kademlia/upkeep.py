@@ -1,10 +1,10 @@
-"""Upkeep: joining the overlay, and keeping the buckets fresh.
+"""Maintenance: joining the overlay and refreshing buckets.
 
-What it shows: a node joins by looking up its own id, then fills the buckets that
-still have room by looking up random ids. Such an id must be drawn from the bucket's
-range, or the walk to it brings peers that belong elsewhere; and a bucket filled in one
-place of its range makes lookups longer than one that knows several. A node looks around
-again soon while that finds new peers, and ever more rarely when it does not.
+What it shows: a node joins by looking up its own id, then fills its remaining buckets
+by looking up random ids. Each id must come from the bucket's range, or the lookup finds
+peers for other buckets; and contacts from only one part of the range make lookups
+longer. A node refreshes again soon while it finds new peers, and backs off when it does
+not.
 Source: "Kademlia", IPTPS 2002, section 2.3; BEP 5 for the 15 minutes of a refresh.
 """
 

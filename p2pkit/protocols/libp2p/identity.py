@@ -1,8 +1,8 @@
 """Peer ids and multiaddresses: a peer is named by its public key.
 
-What it shows: nobody hands out these names, and a peer proves its own by a signature.
-Source: libp2p specifications, "Peer Ids and Keys" and "Addressing".
-Read next: ``multistream.py``.
+What it shows: no authority assigns these names, and a peer proves its own by a
+signature. Source: libp2p specifications, "Peer Ids and Keys" and "Addressing". Read
+next: ``multistream.py``.
 """
 
 from __future__ import annotations

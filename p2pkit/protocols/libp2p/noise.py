@@ -1,4 +1,4 @@
-"""Noise XX: in three messages two strangers get keys and learn who the other is.
+"""Noise XX: in three messages, two peers agree on keys and authenticate each other.
 
     -> e
     <- e, ee, s, es

@@ -1,4 +1,4 @@
-"""Cyclon: everybody keeps a small random sample of everybody, by swapping entries.
+"""Cyclon: each node keeps a small random sample of all nodes, by swapping entries.
 
 What it shows: a node asks the peer of its oldest entry to swap a few entries. Entries
 are moved and not copied, so each node stays known to about as many others as it knows,

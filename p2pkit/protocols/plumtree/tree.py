@@ -1,8 +1,8 @@
-"""One tree: eager links carry payloads, lazy links only say what there is.
+"""One broadcast tree: eager links carry payloads, lazy links only announcements.
 
-What it shows: flooding finds the fastest paths; whoever gets a message twice prunes the
-slower link, and what is left is a tree. The pruned links still carry announcements, so
-a node that hears of a message and does not get it grafts a link back into the tree.
+What it shows: flooding finds the fastest paths. A node that receives a duplicate prunes
+the slower link, and the remaining links form a tree. Pruned links still carry
+announcements, so a node that misses an announced message grafts a link back in.
 Source: J. Leitao, J. Pereira, L. Rodrigues, "Epidemic Broadcast Trees", SRDS 2007,
 algorithms 1 to 3.
 Differs: there is a tree a topic. A node that does not want it and leads nowhere leaves,

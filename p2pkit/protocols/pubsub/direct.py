@@ -1,8 +1,7 @@
-"""Direct sending: who has something to say says it to everybody itself.
+"""Direct sending: the publisher sends to every subscriber itself.
 
-What it shows: nothing is cheaper in messages, nothing is faster, and nothing is harder
-on the sender, who needs a link to every subscriber. Every other router is a way not to
-need that.
+What it shows: this takes the fewest messages and the least time, but loads the sender
+most, and needs a link to every subscriber. The other routers exist to avoid that.
 Read next: ``floodsub.py``.
 """
 

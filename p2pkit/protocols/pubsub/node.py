@@ -1,7 +1,7 @@
-"""What every router of publish and subscribe shares: neighbors, topics, memory.
+"""The base of all publish/subscribe routers: neighbors, topics and seen messages.
 
-What it shows: routers differ in one thing alone, whom they pass a message on to. Each
-node tells its neighbors which topics it wants, and no more than that is known.
+What it shows: routers differ only in where they forward a message. A node announces its
+topics to its neighbors, and knows nothing beyond that.
 Source: the libp2p specification of publish and subscribe.
 Read next: ``direct.py``.
 """

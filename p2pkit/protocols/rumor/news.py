@@ -1,7 +1,7 @@
-"""News: what a rumor is, how it is told, and what a site remembers and reports of it.
+"""Rumors: their messages, events and settings, and a site's memory of them.
 
-A rumor is its text; its id is a hash of that, so nobody can tell another text under
-the same id. Every variant of the paper is a choice among the settings below.
+A rumor's id is the hash of its text, so no node can spread a different text under the
+same id. Each variant in the paper is a combination of the settings below.
 Read next: ``mongering.py``.
 """
 

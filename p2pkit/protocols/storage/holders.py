@@ -1,11 +1,10 @@
 """Holders: find the fragments of one value, fetch enough, place those that are missing.
 
-What it shows: nobody keeps a directory. Fragments go to the first nodes that are up on
-the ring from their key on, one each, so whoever walks the ring from there meets them.
-Put, get and repair are all made of the three steps on this page.
-Source: F. Dabek et al., "Designing a DHT for Low Latency and High Throughput",
-NSDI 2004 (DHash++).
-Read next: ``repair.py``.
+What it shows: there is no directory. Fragments go to the first nodes that are up on the
+ring from their key on, one each, so walking the ring from there finds them. Put, get
+and repair are all made of the three steps on this page. Source: F. Dabek et al.,
+"Designing a DHT for Low Latency and High Throughput", NSDI 2004 (DHash++). Read next:
+``repair.py``.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 What it shows: live video on the web is a text file that names the last few segments,
 and is fetched again and again. No line of the camera's playlist reaches a viewer: each
-node writes its own, so none can send a player to another host or tell it a wrong time.
+node writes its own, so none can send a player to another host or give it a wrong time.
 Source: RFC 8216 (HTTP Live Streaming), sections 4 and 6.2.2.
 """
 

@@ -1,10 +1,11 @@
-"""Beliefs: what a claim changes at whoever hears it.
+"""Applying membership updates (claims) from other members.
 
-What it shows: nobody is buried on hearsay. That a member is dead counts as one more
-suspicion until it has had a period to object, so one forged datagram kills nobody. Nor
-does a forged goodbye: who has left does not object, and has left a little later.
-memberlist does so for the tables of others, and here it holds for every claim.
-Below the claims stand the time that a suspect has, and the door for newcomers.
+What it shows: a report alone does not remove a member. A claim that it is dead counts
+as a suspicion until it has had a period to refute it, so one forged datagram removes no
+member. The same goes for a leave: a member that really left does not refute it, and is
+removed a little later. memberlist does this for received tables; here it applies to
+every claim.
+This file also has the suspicion timeout and the admission of new members.
 Source: SWIM, section 4.2; memberlist's state.go as seen on the wire.
 Read first: ``members.py``. Read next: ``own.py``.
 """

@@ -1,9 +1,8 @@
-"""Dissemination: claims ride on probes, a logarithmic number of times each.
+"""Dissemination: updates are piggybacked on probes, O(log n) times each.
 
-What it shows: news reaches everybody in a number of rounds that grows with the
-logarithm of the cluster, so each node repeats a claim that often and then forgets it.
-What has been told least goes first, and a newer claim about a member takes the place
-of the older one.
+What it shows: an update reaches all members in a number of rounds that is logarithmic
+in the cluster size, so each node repeats it that often and then drops it. The
+least-sent updates go first, and a newer update about a member replaces the older one.
 Source: SWIM, sections 4.1 and 4.4; the limit and the rounds of gossip apart from
 probes are memberlist's.
 Read next: ``sync.py``, for whom gossip missed.

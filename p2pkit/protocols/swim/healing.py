@@ -1,9 +1,9 @@
-"""Healing: the dead are probed slowly, so that two halves of a cluster find together.
+"""Partition healing: dead members are probed occasionally, so that halves rejoin.
 
-What it shows: after a partition each half holds the other for dead, and whoever is
-dead is probed no more: left alone, that would stay so for ever. So now and then one of
-the dead is told that it is. If it lives it objects, at a higher incarnation, and the
-two compare tables; from there gossip does the rest.
+What it shows: after a partition each half considers the other dead and stops probing
+it, so the split would be permanent. Therefore a dead member is occasionally sent the
+claim that it is dead. If it is alive, it refutes that with a higher incarnation and the
+two exchange tables; gossip does the rest.
 Source: serf's reconnecting; SWIM has nothing of the kind.
 Read next: ``sync.py``.
 """

@@ -1,8 +1,8 @@
-"""Local health: a node that is slow itself should not judge others by its clock.
+"""Local health: a slow node should not blame its peers for its own timeouts.
 
-What it shows: missed answers are evidence against the one who asked as much as against
-the one who did not answer. So each of them lengthens our own period and our patience,
-each success shortens them, and a helper's word that it is there clears us.
+What it shows: a missed response is as much evidence against the prober as against the
+target. So each miss lengthens our own period and timeout, each success shortens them,
+and a response from a helper shows that the fault is not ours.
 Source: Lifeguard, section IV.A (the Local Health Multiplier).
 """
 

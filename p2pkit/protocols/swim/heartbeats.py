@@ -1,7 +1,7 @@
-"""Heartbeats, the naive twin of SWIM: everybody tells everybody, every period.
+"""All-to-all heartbeats, the naive alternative to SWIM.
 
-What it shows: it finds every crash, and each node sends n - 1 messages a period; and
-one lost run of heartbeats, on one path, is a death.
+What it shows: it detects every crash, but each node sends n - 1 messages per period,
+and one run of lost heartbeats on one path causes a false positive.
 Source: SWIM, section 1, on heartbeating and its faults.
 Read next: ``detector.py``, which asks one member a period instead.
 """

@@ -1,13 +1,12 @@
 """Messages of SWIM as memberlist speaks it: probes, claims about members, tables.
 
-A *probe* asks whether a member is there, itself or through helpers. A *claim* says
-what somebody believes of a member: alive, suspect or dead, at an incarnation number
-that the member alone may raise. A *table* is everything one node believes, for another
-to compare over a stream. Members are known by name; a ping carries the name it means.
-Source: A. Das, I. Gupta, A. Motivala, "SWIM", DSN 2002, sections 3 and 4; the layout
-is that of memberlist, protocol versions 1 to 5.
-What can be set stands below. Read next: ``members.py`` for what claims do, or
-``wire.py`` for the bytes.
+A *probe* asks whether a member is there, itself or through helpers. A *claim* says what
+a node believes of a member: alive, suspect or dead, at an incarnation number that the
+member alone may raise. A *table* is everything one node believes, for another to
+compare over a stream. Members are known by name; a ping carries the name it means.
+Source: A. Das, I. Gupta, A. Motivala, "SWIM", DSN 2002, sections 3 and 4; the layout is
+that of memberlist, protocol versions 1 to 5. What can be set stands below. Read next:
+``members.py`` for what claims do, or ``wire.py`` for the bytes.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""A member of a SWIM cluster: it finds out who is there, and tells the others.
+"""A SWIM member: it tracks which members are alive and spreads the changes.
 
-What it shows: membership is three small things that know little of each other. A
-detector that probes one member a period; claims that ride on its probes until
-everybody has heard them; and a comparison of whole tables for whoever missed one.
+What it shows: membership has three nearly independent parts. A failure detector probes
+one member per period. Updates are piggybacked on its probes until all members have
+them. A periodic exchange of full tables covers members that missed one.
 Source: A. Das, I. Gupta, A. Motivala, "SWIM: Scalable Weakly-consistent Infection-style
 Process Group Membership Protocol", DSN 2002; Lifeguard, DSN-W 2018. On the wire it is
 memberlist, so programs built on that are members like any other.

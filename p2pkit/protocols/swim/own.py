@@ -1,8 +1,8 @@
-"""What others say of us: a suspicion is answered with a higher incarnation.
+"""Refutation: a suspected member responds with a higher incarnation number.
 
-What it shows: a member that hears it is suspected raises its incarnation and says so,
-which outweighs everything said before. Nobody else may raise it; who forges a number
-at the end of its 32 bits could silence the member for good, so far jumps are refused.
+What it shows: a member that learns it is suspected increments its incarnation and
+announces that, which overrides all earlier claims. Only the member itself may do so. A
+forged number near the 32-bit limit could never be refuted, so large jumps are rejected.
 Source: SWIM, section 4.2; Lifeguard, section IV.A: having to refute shows slowness.
 Read next: ``detector.py``.
 """

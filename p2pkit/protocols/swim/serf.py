@@ -1,10 +1,10 @@
-"""serf on top of SWIM: events for everybody, questions to everybody, and goodbyes.
+"""serf on top of SWIM: user events, queries and graceful leaves.
 
-What it shows: a member passes on whatever is news to it, and so everybody hears it.
-Lamport clocks tell what is news: each message has a number higher than all its sender
-had heard, so nodes without a common clock agree which of two words on a member came
-later. Who joins gets the numbers of others with their table, or it would leave with a
-word so old that nobody believes it.
+What it shows: each member forwards what is new to it, so all members receive it.
+Lamport clocks define what is new: a message's time exceeds every time that its sender
+has seen, so nodes without a common clock agree on the order of two updates about a
+member. A joining node gets the clocks along with the member table; otherwise its leave
+message would be ignored as too old.
 Source: serf's delegate.go and serf.go, versions 2 to 5 of its protocol;
 L. Lamport, "Time, Clocks, and the Ordering of Events", CACM 21 (1978).
 Left out: answers that go round by others, keys, and the vote on a name that two have.

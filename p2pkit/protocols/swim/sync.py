@@ -1,8 +1,8 @@
-"""Push and pull: two nodes compare all they believe, over a stream.
+"""Push/pull: two nodes exchange their full member tables over a stream.
 
-What it shows: gossip reaches almost everybody; comparing whole tables now and then
-reaches the rest, heals a partition, and lets a newcomer in at one stroke: one table
-tells it of everybody, and gossip tells everybody of it.
+What it shows: gossip reaches almost all members. An occasional full exchange reaches
+the rest, heals partitions, and admits a new node in one step: the table gives it all
+members, and gossip announces it to them.
 Source: memberlist's push/pull and join; the idea is anti-entropy, Demers et al., PODC
 1987.
 Read next: ``healing.py``.

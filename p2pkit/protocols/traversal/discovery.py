@@ -1,9 +1,9 @@
-"""STUN: who am I from outside, and behind which kind of router.
+"""STUN: discovering a node's public address and NAT type.
 
-What it shows: a server tells a client where its request came from. A server with two
-hosts and two ports can do more: answer from where it was not asked, which tests the
-router's filter, and be asked at both hosts, which tests its mapping. The filter comes
-first, for whoever has been sent to is let in anyway.
+What it shows: a server reports the source address of a client's request. A server with
+two hosts and two ports can do more: responding from another address tests the NAT's
+filtering, and receiving at both hosts tests its mapping. Filtering is tested first,
+because sending to an address opens the filter for it.
 Source: RFC 8489, section 6.3; RFC 5780, sections 4.3 and 4.4.
 Read next: ``stun_server.py``.
 """

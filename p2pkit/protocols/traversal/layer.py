@@ -1,9 +1,9 @@
-"""The layer between a protocol and its socket that gets it through routers.
+"""The NAT traversal layer, between a protocol and its socket.
 
-What it shows: the protocol stays as it is. It sends to a peer's name; the layer holds
-the message until there is a path, and tells it the name of whoever sent one. Paths are
-kept alive only while they are used. Every node has all the roles in it: whether it
-relays is decided by those who can reach it.
+What it shows: the protocol needs no change. It sends to a peer's name; the layer queues
+the message until there is a path, and reports senders by name. Paths are kept alive
+only while in use. Every node can take every role, and serves as a relay if peers can
+reach it.
 Read first: ``rendezvous.py``, ``punching.py``, ``paths.py``, ``relayed.py``.
 """
 

@@ -1,9 +1,9 @@
-"""Rendezvous: a node that everybody can call introduces those whom nobody can.
+"""Rendezvous: a publicly reachable node introduces nodes behind NATs.
 
-What it shows: a registration does two jobs. It tells the rendezvous node our outside
-address, and it holds open the hole through which an introduction can come back. Routers
-forget holes, so it is repeated for ever: the keep-alive. A node that is seen at the
-address it listens at has no router, and is named to others as a relay.
+What it shows: a registration does two jobs. It gives the rendezvous node our public
+address, and keeps open the NAT mapping through which an introduction can arrive.
+Mappings expire, so it is repeated forever as a keep-alive. A node that is seen at its
+listening address has no NAT, and is offered to others as a relay.
 Source: B. Ford, P. Srisuresh, D. Kegel, "Peer-to-Peer Communication Across Network
 Address Translators", USENIX 2005, sections 3.1 and 3.6.
 Read next: ``punching.py``.

@@ -1,4 +1,4 @@
-"""A STUN server: it tells each client where its request came from, and keeps nothing.
+"""A stateless STUN server: it reports the source address of each request.
 
 What it shows: with a second host and a second port it has four addresses, and answers
 from the one that the client asks for.

@@ -1,4 +1,4 @@
-"""Fetching: the blocks of one file, from whoever has them, each held against its hash.
+"""Downloading the blocks of one file from any peers, verifying each by its hash.
 
 What it shows: once the hashes are trusted, no peer has to be. A block comes from one
 peer, so a wrong one names its sender, and costs no more than to ask another. Blocks are

@@ -1,7 +1,7 @@
 """A node that shares, fetches and passes on packages, on a HyParView overlay.
 
 Releases and the addresses of sharers are flooded. A catalog is asked of its sharer
-directly, so nobody can vote in another's name. Blocks come from neighbors and sharers.
+directly, so no peer can vote in another's name. Blocks come from neighbors and sharers.
 """
 
 from __future__ import annotations

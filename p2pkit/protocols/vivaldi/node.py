@@ -1,4 +1,4 @@
-"""Vivaldi: round-trip times foretold between nodes that never met.
+"""Vivaldi: predicting round-trip times between nodes that never communicated.
 
 What it shows: each node pings one random peer a round and moves a little, and after
 some tens of rounds the distance between any two coordinates is their round trip.

@@ -19,7 +19,7 @@ COLORS = {
 
 
 def reach(paths: Mapping[tuple[str, str], str], ax: Axes | None = None) -> Axes:
-    """Draw a cell for each caller and called: ``direct``, ``relayed``, ``none``."""
+    """Draw the connectivity of each pair: ``direct``, ``relayed`` or ``none``."""
     rows = list(dict.fromkeys(caller for caller, _ in paths))
     columns = list(dict.fromkeys(called for _, called in paths))
     ax = axes_or_new(ax)

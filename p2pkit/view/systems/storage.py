@@ -28,7 +28,7 @@ MAX_LETTERS = 24
 
 
 def fragments(cluster: Any, ax: Axes | None = None) -> Axes:
-    """Draw where the fragments of a `Storage` lie: a row a value, a column a node.
+    """Draw the fragments of a `Storage`: a row per value, a column per node.
 
     Dark squares are the data itself, light ones parity; hatched nodes are down.
     """

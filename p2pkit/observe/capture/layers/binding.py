@@ -150,7 +150,7 @@ class Binding:
 
 
 def bind(nodes: Any, protocol_class: Any = None) -> Binding:
-    """Let scapy dissect what some nodes say to each other.
+    """Bind scapy layers to the ports of some nodes, to dissect their packets.
 
     Parameters
     ----------
