@@ -2,10 +2,11 @@
 
 What it shows: the sum of all values never changes and their variance shrinks by a
 constant factor a round, so all soon hold the mean; the pairing strategy determines the
-factor. Source: Jelasity, Montresor, Babaoglu, "Gossip-based aggregation in large
-dynamic networks", ACM TOCS 23 (2005), section 3. There an exchange is atomic; here the
-peer answers with the difference it took, so that exchanges may overlap and the sum
-holds. Read next: ``messages.py``, ``push_sum.py``.
+factor.
+Source: Jelasity, Montresor, Babaoglu, "Gossip-based aggregation in large dynamic
+networks", ACM TOCS 23 (2005), section 3. There an exchange is atomic; here the peer
+answers with the difference it took, so that exchanges may overlap and the sum holds.
+Read next: ``messages.py``, ``push_sum.py``.
 """
 
 from __future__ import annotations

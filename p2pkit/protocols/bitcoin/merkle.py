@@ -1,8 +1,9 @@
 """Merkle trees: one hash stands for a list, and a few prove what is in it.
 
 What it shows: a client with only a block's header can check that a payment is in the
-block, with log2(n) hashes from a peer that need not be trusted. Source: Nakamoto 2008,
-sections 7 and 8. Read next: ``block.py``.
+block, with log2(n) hashes from a peer that need not be trusted.
+Source: Nakamoto 2008, sections 7 and 8.
+Read next: ``block.py``.
 
 >>> leaves = [sha256d(bytes([n])) for n in range(5)]
 >>> path = proof(leaves, 4)

@@ -1,10 +1,11 @@
 """Locks and signatures: only the holder of a key can spend what was paid to it.
 
 What it shows: a signature covers its transaction, so no relaying node can change where
-the money goes. It cannot show that the payer signed no second one. Source: Nakamoto
-2008, section 2; BIP 143 for the newer digest. Simplified: a lock is a small program. We
-know the usual ones by their shape and have no interpreter: a spend of any other is
-believed in a block, and not relayed. Read next: ``wallet.py``.
+the money goes. It cannot show that the payer signed no second one.
+Source: Nakamoto 2008, section 2; BIP 143 for the newer digest.
+Simplified: a lock is a small program. We know the usual ones by their shape and have no
+interpreter: a spend of any other is believed in a block, and not relayed.
+Read next: ``wallet.py``.
 """
 
 from __future__ import annotations

@@ -3,8 +3,8 @@
 What it shows: there are no accounts. Money is unspent transaction outputs (UTXOs), each
 under a lock; an input names one and opens its lock. What is left over is the fee.
 Source: S. Nakamoto, "Bitcoin: A Peer-to-Peer Electronic Cash System", 2008, sections 2
-and 9; BIP 144 for witnesses, signatures that stand outside of what the id covers. Read
-next: ``merkle.py``.
+and 9; BIP 144 for witnesses, signatures that stand outside of what the id covers.
+Read next: ``merkle.py``.
 """
 
 from __future__ import annotations

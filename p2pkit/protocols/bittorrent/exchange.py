@@ -1,7 +1,7 @@
 """Exchange: pieces go both ways between one peer and its neighbors.
 
-What it shows: each message of BEP 3, and its effect on the receiver. Read first:
-``getting.py``, ``giving.py``. Read next: ``node.py``.
+What it shows: each message of BEP 3, and its effect on the receiver.
+Read first: ``getting.py``, ``giving.py``. Read next: ``node.py``.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Getting: asking neighbors for blocks, and checking what comes.
+"""Downloading: requesting blocks from neighbors and verifying them.
 
-What it shows: a line is busy only if the next request is there before the last answer,
-and a hash for each piece is enough to take them from strangers.
+What it shows: pipelining keeps a link busy, by sending the next request before the last
+response arrives. A hash per piece makes it safe to download from untrusted peers.
 Source: BEP 3; B. Cohen, "Incentives Build Robustness in BitTorrent", 2003, section 2.3.
 Read first: ``picking.py``. Read next: ``choking.py``.
 """

@@ -1,11 +1,12 @@
 """Metainfo: what a torrent says about its content, and how a magnet link names it.
 
 What it shows: a hash for each piece lets a peer verify untrusted data, and one hash
-over all of that, the infohash, names the whole. Source: BEP 3 (metainfo files), BEP 9
-(magnet links), BEP 47 (padding files), BEP 27 (private torrents); BEP 52 has a second
-version, with hashes of its own, and torrents that are of both. Read next:
-``untrusted.py`` has what is checked in a stranger's torrent, ``messages.py`` what peers
-say about it, ``hash_trees.py`` how version 2 hashes.
+over all of that, the infohash, names the whole.
+Source: BEP 3 (metainfo files), BEP 9 (magnet links), BEP 47 (padding files), BEP 27
+(private torrents); BEP 52 has a second version, with hashes of its own, and torrents
+that are of both.
+Read next: ``untrusted.py`` has what is checked in a stranger's torrent, ``messages.py``
+what peers say about it, ``hash_trees.py`` how version 2 hashes.
 """
 
 from __future__ import annotations

@@ -1,9 +1,10 @@
 """BitTorrent: one peer of one torrent, and how it finds the others.
 
 What it shows: one peer soon leads to all others, through peer exchange. From the
-handshake on, all communication is pairwise. Source: BEP 3; BEP 9 to 11 for what it says
-beyond, BEP 52 for the second name that a torrent may have. Peers that hang up on open
-words are called again in secret. Read first: ``exchange.py``.
+handshake on, all communication is pairwise.
+Source: BEP 3; BEP 9 to 11 for what it says beyond, BEP 52 for the second name that a
+torrent may have. Peers that hang up on open words are called again in secret.
+Read first: ``exchange.py``.
 """
 
 from __future__ import annotations

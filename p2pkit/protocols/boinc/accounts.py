@@ -1,8 +1,9 @@
 """Accounts: an e-mail address and a password buy a key, which every request carries.
 
 What it shows: identities are free. A banned user can be back in a second, so trust has
-to be earned by work, and cannot be something that a newcomer has. Source: BOINC's web
-RPCs ``create_account.php`` and ``lookup_account.php``. Read next: ``rpc.py``.
+to be earned by work, and cannot be something that a newcomer has.
+Source: BOINC's web RPCs ``create_account.php`` and ``lookup_account.php``.
+Read next: ``rpc.py``.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Files: how a task is described, fetched, and its output handed in.
 
 What it shows: no volunteer may fill the project's disk. A task comes with a certificate
-for one file of a bounded size. Transfers in both directions are resumable. Source:
-BOINC's scheduler reply and its file upload protocol. Read next: ``signing.py``.
+for one file of a bounded size. Transfers in both directions are resumable.
+Source: BOINC's scheduler reply and its file upload protocol.
+Read next: ``signing.py``.
 """
 
 from __future__ import annotations

@@ -2,9 +2,10 @@
 
 What it shows: a project cannot call a volunteer, nor distinguish a slow one from one
 that has left. It waits to be asked, sets a deadline, and then gives the unit to another
-host. Source: D. Anderson, E. Korpela, R. Walton, "High-Performance Task Distribution
-for Volunteer Computing", 2005. Backup copies are Sarmenta's eager scheduling, not
-BOINC's. Read next: ``validator.py``.
+host.
+Source: D. Anderson, E. Korpela, R. Walton, "High-Performance Task Distribution for
+Volunteer Computing", 2005. Backup copies are Sarmenta's eager scheduling, not BOINC's.
+Read next: ``validator.py``.
 """
 
 from __future__ import annotations

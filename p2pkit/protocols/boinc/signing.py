@@ -4,8 +4,8 @@ What it shows: a client keeps the first key that a project sends, and starts no 
 that this key has not signed. An attacker who takes over a mirror later cannot run code.
 The protocol demands RSA of 1,024 bits over MD5. Both are too weak today: a format that
 is on a million machines outlives its cryptography. It is written out here because a key
-has to follow from the run's seed, which no library offers. Source: RFC 8017, section
-9.2, without the DigestInfo. Read next: ``files.py``.
+has to follow from the run's seed, which no library offers.
+Source: RFC 8017, section 9.2, without the DigestInfo. Read next: ``files.py``.
 """
 
 from __future__ import annotations

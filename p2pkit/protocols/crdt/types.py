@@ -3,9 +3,10 @@
 What it shows: if merging takes a maximum, then order, repeats and delays do not matter,
 and replicas that have received the same changes are equal. The art is to write a type
 as numbers that only grow. A change is a *delta*: the small part of the state that grew.
-It takes effect when it is merged, at its own replica as at any other. Source: M.
-Shapiro et al., "Conflict-free Replicated Data Types", SSS 2011; P. Almeida et al.,
-"Delta State Replicated Data Types", JPDC 2018. Read next: ``node.py``.
+It takes effect when it is merged, at its own replica as at any other.
+Source: M. Shapiro et al., "Conflict-free Replicated Data Types", SSS 2011; P. Almeida
+et al., "Delta State Replicated Data Types", JPDC 2018.
+Read next: ``node.py``.
 
 >>> here, there = PNCounter(), PNCounter()
 >>> deltas = [here.increment(b"ann", 5), there.increment(b"bob", -2)]

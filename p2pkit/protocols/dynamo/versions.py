@@ -5,7 +5,8 @@ know of each other stand side by side as *siblings*, until a client reads both a
 writes again. Each version is named by a *dot*: the replica that took it, and that
 replica's count. So two clients that write through one replica are distinguished too.
 Source: G. DeCandia et al., "Dynamo", SOSP 2007, section 4.4; N. Preguiça et al.,
-"Dotted Version Vectors", 2010. Read next: ``quorum.py``.
+"Dotted Version Vectors", 2010.
+Read next: ``quorum.py``.
 
 >>> first = Siblings().write("a", b"milk", context=(), time_us=1)
 >>> here = first.write("a", b"milk, tea", first.clock, time_us=2)

@@ -11,8 +11,9 @@ as well.
 
 A leaf of ours asks one of its ultrapeers to do this for it, and says how much is
 enough. Those of 2003 ask all of their ultrapeers, who do it for every query of a leaf;
-so do ours for third-party leaves. Source: A. Fisk, "Gnutella Dynamic Query Protocol
-v0.1", LimeWire LLC (2003), with shorter waits. Read first: ``query_tables.py``.
+so do ours for third-party leaves.
+Source: A. Fisk, "Gnutella Dynamic Query Protocol v0.1", LimeWire LLC (2003), with
+shorter waits. Read first: ``query_tables.py``.
 """
 
 from __future__ import annotations

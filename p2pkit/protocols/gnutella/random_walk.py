@@ -6,10 +6,11 @@ enough was found: every few steps each checks with the originator, by a direct d
 whether to continue. That costs two more messages each time, counted as `Vendor`.
 
 A walker is a query with TTL 1, which each servent reissues. A servent that does not
-know the extension answers, and the walk ends there. Source: C. Lv et al., "Search and
-Replication in Unstructured Peer-to-Peer Networks", ICS 2002, section 4.3; L. Adamic et
-al., "Search in Power-Law Networks", Phys. Rev. E 64 (2001), for walks that prefer
-neighbors with many links. Read first: ``flooding.py``. Read next: ``rules.py``.
+know the extension answers, and the walk ends there.
+Source: C. Lv et al., "Search and Replication in Unstructured Peer-to-Peer Networks",
+ICS 2002, section 4.3; L. Adamic et al., "Search in Power-Law Networks", Phys. Rev. E 64
+(2001), for walks that prefer neighbors with many links.
+Read first: ``flooding.py``. Read next: ``rules.py``.
 """
 
 from __future__ import annotations

@@ -5,7 +5,8 @@ jumps to it with probability 1/n. Instead of throwing a die at every arrival, th
 that says when the next jump is: so log(n) steps find where a key is in the end. The
 limit: nodes are numbers, and only the last can leave without others paying for it.
 Source: J. Lamping and E. Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm",
-2014, figure 1. Read next: ``maglev.py``, which trades memory for one step.
+2014, figure 1.
+Read next: ``maglev.py``, which trades memory for one step.
 """
 
 from __future__ import annotations

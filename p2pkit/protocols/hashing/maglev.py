@@ -3,9 +3,10 @@
 What it shows: nodes that choose in turn end up with equal numbers of places, to within
 one, and a key is found in one step. A table entry whose owner remains mostly goes to
 the same node as before, so little more moves than has to; but a little more does, which
-the ring and rendezvous never do. Source: D. Eisenbud et al., "Maglev: A Fast and
-Reliable Software Network Load Balancer", NSDI 2016, section 3.4. Read next:
-``placement.py``, which puts all five side by side.
+the ring and rendezvous never do.
+Source: D. Eisenbud et al., "Maglev: A Fast and Reliable Software Network Load
+Balancer", NSDI 2016, section 3.4.
+Read next: ``placement.py``, which puts all five side by side.
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@ What it shows: balance and least disruption without any structure. Take a node a
 the others' numbers stand as they are, so only its own keys move, and they move to the
 node with the second-highest number. The price is that all n nodes draw for every key.
 Source: D. Thaler and C. Ravishankar, "Using Name-Based Mappings to Increase Hit Rates",
-IEEE/ACM Transactions on Networking 6 (1998), section III. Read next: ``jump.py``, which
-draws log(n) times and has other limits.
+IEEE/ACM Transactions on Networking 6 (1998), section III.
+Read next: ``jump.py``, which draws log(n) times and has other limits.
 """
 
 from __future__ import annotations

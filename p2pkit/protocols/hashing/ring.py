@@ -3,10 +3,11 @@
 What it shows: a new node takes keys only from its neighbors on the ring, so no key
 moves between two nodes that stay. With one point a node the shares are very uneven;
 with `points` virtual nodes each, a node's share strays from the mean by about
-1/sqrt(points). Source: D. Karger et al., "Consistent Hashing and Random Trees", STOC
-1997, section 4; virtual nodes as in I. Stoica et al., "Chord", SIGCOMM 2001, section
-6.1. Read next: ``rendezvous.py``, which needs no ring; ``protocols/chord``, where no
-node knows the whole of it.
+1/sqrt(points).
+Source: D. Karger et al., "Consistent Hashing and Random Trees", STOC 1997, section 4;
+virtual nodes as in I. Stoica et al., "Chord", SIGCOMM 2001, section 6.1.
+Read next: ``rendezvous.py``, which needs no ring; ``protocols/chord``, where no node
+knows the whole of it.
 """
 
 from __future__ import annotations

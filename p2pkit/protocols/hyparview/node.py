@@ -2,10 +2,11 @@
 
 What it shows: each node links to five others by streams and keeps thirty more in
 reserve. The links make an overlay that is nearly a random regular graph; when they
-break, peers from the reserve replace them. Source: J. Leitao, J. Pereira, L. Rodrigues,
-"HyParView: a membership protocol for reliable gossip-based broadcast", DSN 2007. Read
-next: ``joining.py``, ``repair.py``, ``healing.py``; for what travels over the links
-`Flooding` below, then the ``plumtree`` package.
+break, peers from the reserve replace them.
+Source: J. Leitao, J. Pereira, L. Rodrigues, "HyParView: a membership protocol for
+reliable gossip-based broadcast", DSN 2007.
+Read next: ``joining.py``, ``repair.py``, ``healing.py``; for what travels over the
+links `Flooding` below, then the ``plumtree`` package.
 """
 
 from __future__ import annotations

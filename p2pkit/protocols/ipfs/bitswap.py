@@ -1,8 +1,9 @@
 """Bitswap: one message that carries wants, answers to them, and blocks.
 
 What it shows: a block travels without its name. The receiver hashes it to learn what it
-is, so a forged block is not a wrong answer: it is an unrequested block. Source: the
-Bitswap specification, version 1.2.0. Read next: ``wants.py``.
+is, so a forged block is not a wrong answer: it is an unrequested block.
+Source: the Bitswap specification, version 1.2.0.
+Read next: ``wants.py``.
 """
 
 from __future__ import annotations

@@ -2,8 +2,9 @@
 
 What it shows: the name is enough to verify the bytes, wherever they came from. A CID is
 version, codec (how to read the block), hash function, length and digest. Version 0 is
-the last three alone, and always means dag-pb and SHA-256. Source: the CID, multihash
-and multibase specifications of multiformats. Read next: ``chunkers.py``.
+the last three alone, and always means dag-pb and SHA-256.
+Source: the CID, multihash and multibase specifications of multiformats.
+Read next: ``chunkers.py``.
 """
 
 from __future__ import annotations

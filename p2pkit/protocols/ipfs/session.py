@@ -2,8 +2,9 @@
 
 What it shows: trust flows down the DAG. Each verified block names the next ones, which
 are then fetched in parallel, from any peer. What the store has is never asked for, so a
-second version of a folder costs what has changed. Source: the Bitswap specification;
-Benet, "IPFS", 2014, section 3.5. Read next: ``node.py``.
+second version of a folder costs what has changed.
+Source: the Bitswap specification; Benet, "IPFS", 2014, section 3.5.
+Read next: ``node.py``.
 """
 
 from __future__ import annotations

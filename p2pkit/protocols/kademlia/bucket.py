@@ -2,8 +2,9 @@
 
 What it shows: long-lived nodes are likely to stay, so a bucket never evicts a contact
 that still answers. Newcomers wait in a replacement cache instead; an attacker cannot
-flush the routing table, and peers that flap do not get in. Source: "Kademlia", IPTPS
-2002, sections 2.2 and 4.1. Read next: ``table.py``.
+flush the routing table, and peers that flap do not get in.
+Source: "Kademlia", IPTPS 2002, sections 2.2 and 4.1.
+Read next: ``table.py``.
 """
 
 from __future__ import annotations

@@ -6,8 +6,9 @@ A query has ``y`` = ``q``, its method in ``q`` and its arguments in ``a``; a rep
 All incoming data is validated here, once: lengths, ranges and types; unknown fields are
 ignored. A query that breaks a rule becomes `Unanswerable`, because its sender should
 get an error; whatever else is malformed raises `RemoteProtocolError`, whose few reasons
-drivers count. Source: BEP 5 "KRPC Protocol" and "Contact Encoding", and the BEPs named
-in ``messages.py``.
+drivers count.
+Source: BEP 5 "KRPC Protocol" and "Contact Encoding", and the BEPs named in
+``messages.py``.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Peer ids and multiaddresses: a peer is named by its public key.
 
 What it shows: no authority assigns these names, and a peer proves its own by a
-signature. Source: libp2p specifications, "Peer Ids and Keys" and "Addressing". Read
-next: ``multistream.py``.
+signature.
+Source: libp2p specifications, "Peer Ids and Keys" and "Addressing".
+Read next: ``multistream.py``.
 """
 
 from __future__ import annotations

@@ -2,13 +2,13 @@
 
 What it shows: a tree costs one payload per node and breaks when any link fails;
 flooding costs one per link and survives such failures. Eager and lazy links together
-cost what the tree costs, and survive what flooding survives. Source: J. Leitao, J.
-Pereira, L. Rodrigues, "Epidemic Broadcast Trees", SRDS 2007. Differs: a new neighbor is
-told at once what came lately, for links may move while a message spreads. The trees
-need of the membership below only its neighbors, and word of who comes and goes. What
-they share is memory, and memory has bounds: topics, messages seen, payloads kept for
-those who will ask, messages announced and not yet here. Read first: the ``hyparview``
-package, ``tree.py``.
+cost what the tree costs, and survive what flooding survives.
+Source: J. Leitao, J. Pereira, L. Rodrigues, "Epidemic Broadcast Trees", SRDS 2007.
+Differs: a new neighbor is told at once what came lately, for links may move while a
+message spreads. The trees need of the membership below only its neighbors, and word of
+who comes and goes. What they share is memory, and memory has bounds: topics, messages
+seen, payloads kept for those who will ask, messages announced and not yet here.
+Read first: the ``hyparview`` package, ``tree.py``.
 """
 
 from __future__ import annotations

@@ -3,7 +3,8 @@
 What it shows: with n subscribers and E links between them one message costs exactly ``2
 E - n + 1`` transmissions on a connected overlay, from any source: each node sends to
 all its neighbors except the sender. Nodes that do not want a topic pass none on.
-Source: the libp2p specification of floodsub. Read next: ``gossipsub.py``.
+Source: the libp2p specification of floodsub.
+Read next: ``gossipsub.py``.
 """
 
 from __future__ import annotations

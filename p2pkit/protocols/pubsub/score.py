@@ -3,9 +3,10 @@
 What it shows: P1 rewards time in the mesh, P2 being first with messages; P3 punishes a
 mesh link that delivers too little, and P3b remembers it after the link was pruned; P4
 punishes invalid messages, P6 many peers at one host, P7 broken rules. Deficits and
-misdeeds count squared: one is an accident, ten are a habit. Source: the libp2p
-specification of gossipsub 1.1, "peer scoring". Left out: P5, which an application
-decides. The weights are in ``messages.py``. Read next: ``gossipsub.py``.
+misdeeds count squared: one is an accident, ten are a habit.
+Source: the libp2p specification of gossipsub 1.1, "peer scoring". Left out: P5, which
+an application decides. The weights are in ``messages.py``.
+Read next: ``gossipsub.py``.
 """
 
 from __future__ import annotations

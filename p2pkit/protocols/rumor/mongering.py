@@ -1,11 +1,11 @@
 """Rumor mongering: keep spreading a rumor until peers already know it.
 
 What it shows: a few messages per site reach almost all sites, and then traffic stops.
-The residue depends on push or pull, and on when a site loses interest. Source: Demers
-et al., "Epidemic Algorithms for Replicated Database Maintenance", PODC 1987, section
-1.4, complex epidemics. Simplified: each rumor travels alone. Read next:
-``interest.py``; then ``naive.py``, the naive version, and the ``anti_entropy`` package,
-which reaches the rest.
+The residue depends on push or pull, and on when a site loses interest.
+Source: Demers et al., "Epidemic Algorithms for Replicated Database Maintenance", PODC
+1987, section 1.4, complex epidemics. Simplified: each rumor travels alone.
+Read next: ``interest.py``; then ``naive.py``, the naive version, and the
+``anti_entropy`` package, which reaches the rest.
 """
 
 from __future__ import annotations

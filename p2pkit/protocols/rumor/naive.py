@@ -1,10 +1,10 @@
 """Naive gossip: a node forwards a new rumor once, to each peer with probability p.
 
 What it shows: the simplest design, which cannot notice that it fails. The residue
-depends on p alone, and the first nodes may forward to no peer at all. Source: a random
-graph of the forwarded messages; its giant component gives the residue, s = exp(-c (1 -
-s)) for a mean fanout of c (Erdos and Renyi 1960). Read next: ``mongering.py``, which
-goes on until peers report that they already know it.
+depends on p alone, and the first nodes may forward to no peer at all.
+Source: a random graph of the forwarded messages; its giant component gives the residue,
+s = exp(-c (1 - s)) for a mean fanout of c (Erdos and Renyi 1960).
+Read next: ``mongering.py``, which goes on until peers report that they already know it.
 """
 
 from __future__ import annotations

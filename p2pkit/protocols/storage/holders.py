@@ -2,9 +2,10 @@
 
 What it shows: there is no directory. Fragments go to the first nodes that are up on the
 ring from their key on, one each, so walking the ring from there finds them. Put, get
-and repair are all made of the three steps on this page. Source: F. Dabek et al.,
-"Designing a DHT for Low Latency and High Throughput", NSDI 2004 (DHash++). Read next:
-``repair.py``.
+and repair are all made of the three steps on this page.
+Source: F. Dabek et al., "Designing a DHT for Low Latency and High Throughput", NSDI
+2004 (DHash++).
+Read next: ``repair.py``.
 """
 
 from __future__ import annotations

@@ -3,9 +3,9 @@
 Each node counts its rounds, and swaps all counts that it knows with a random peer. A
 member whose count stands still is down, but keeps its place on the ring until it is
 retired. Silence is measured in our own rounds: a node that was paused or starved does
-not wake up believing that all others died. Source: R. van Renesse et al., "A
-Gossip-Style Failure Detection Service", 1998; G. DeCandia et al., "Dynamo", SOSP 2007,
-section 4.8.
+not wake up believing that all others died.
+Source: R. van Renesse et al., "A Gossip-Style Failure Detection Service", 1998; G.
+DeCandia et al., "Dynamo", SOSP 2007, section 4.8.
 """
 
 from __future__ import annotations

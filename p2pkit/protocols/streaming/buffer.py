@@ -2,8 +2,9 @@
 
 What it shows: a live show has no hash that could be known beforehand, so the source
 signs the hashes of each segment's chunks. A viewer can then take a chunk from any peer,
-and pass it on before the rest of the segment is there. Source: RFC 7574 (PPSPP),
-section 6.1, which signs the root of a tree of these hashes. Read next: ``playback.py``.
+and pass it on before the rest of the segment is there.
+Source: RFC 7574 (PPSPP), section 6.1, which signs the root of a tree of these hashes.
+Read next: ``playback.py``.
 """
 
 from __future__ import annotations

@@ -2,8 +2,9 @@
 
 What it shows: a source that showed all it has would be asked by all its neighbors. So
 it shows each of them another part, and they have to get the rest from each other. Their
-buffer maps show when a part is stuck at a peer that forwards nothing. Source: BEP 16,
-super-seeding, which does the same for a file. Read next: ``endgame.py``.
+buffer maps show when a part is stuck at a peer that forwards nothing.
+Source: BEP 16, super-seeding, which does the same for a file.
+Read next: ``endgame.py``.
 """
 
 from __future__ import annotations

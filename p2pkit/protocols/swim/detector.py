@@ -2,8 +2,9 @@
 
 What it shows: each node probes one other in each period, whatever the size of the
 cluster, so its load is constant; and a member that died is first detected after e / (e
-- 1) = 1.58 periods on average, whatever the size of the cluster. Source: SWIM, sections
-3.1 and 4.3; Lifeguard, sections IV.A and IV.C. Read first: ``node.py``, ``health.py``.
+- 1) = 1.58 periods on average, whatever the size of the cluster.
+Source: SWIM, sections 3.1 and 4.3; Lifeguard, sections IV.A and IV.C.
+Read first: ``node.py``, ``health.py``.
 Read next: ``healing.py``.
 """
 

@@ -2,7 +2,8 @@
 
 What it shows: relays are not appointed. A node that needs one picks any of those that
 were seen to be reachable, and picks another when that one refuses or falls silent.
-Source: RFC 8656, sections 7 to 11; RFC 8489, section 9.2.5. Read next: ``streams.py``.
+Source: RFC 8656, sections 7 to 11; RFC 8489, section 9.2.5.
+Read next: ``streams.py``.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Indexes: a list of files, written as pip and as apt read it.
 
 What it shows: both tools first fetch a list of names with hashes, and then refuse a
-file that does not match. So the list's author is trusted, and no mirror is. Source: PEP
-503 and PEP 691 (the simple repository API, in HTML and JSON); the Debian wiki,
-"DebianRepository/Format", flat repositories.
+file that does not match. So the list's author is trusted, and no mirror is.
+Source: PEP 503 and PEP 691 (the simple repository API, in HTML and JSON); the Debian
+wiki, "DebianRepository/Format", flat repositories.
 """
 
 from __future__ import annotations
