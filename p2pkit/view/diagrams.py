@@ -328,7 +328,7 @@ def _half(label: str) -> Point:
 
 def _rim(half: Point, dx: float, dy: float) -> float:
     """Return the distance from a node's middle to just outside it, in a direction."""
-    if half == (16, 16):
+    if half[0] == half[1] == 16:
         return 18
     return 2 + 1 / max(abs(dx) / half[0], abs(dy) / half[1])
 

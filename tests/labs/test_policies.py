@@ -120,7 +120,7 @@ def test_a_neighbors_notebook_is_told_apart_and_its_numbers_do_not_fit(
     assert personal.lost("bob") == ["3.1", "3.2"]
     assert bob["earned"] == 90
     assert OTHERWISE.replace("'", "&#x27;") in personal.page("bob")
-    assert "p2pkit: 1 of 2 open their lab otherwise" in personal.run.stderr
+    assert "was not released for them: bob;" in personal.run.stderr
 
 
 def test_parameters_and_seeds_differ_from_student_to_student() -> None:

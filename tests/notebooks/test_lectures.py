@@ -18,8 +18,7 @@ PREDICT_LINE = "# Predict: run this cell, then enter your guess."
 MAX_BYTES = 1_000_000
 MAX_CELL_LINES = 45
 
-REVISED = [one for one in LECTURES if "Predict(" in one.read_text("utf-8")]
-pytestmark = pytest.mark.parametrize("lecture", REVISED, ids=lambda one: one.stem)
+pytestmark = pytest.mark.parametrize("lecture", LECTURES, ids=lambda one: one.stem)
 
 
 def prose(lecture: Path) -> str:
