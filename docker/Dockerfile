@@ -15,7 +15,7 @@ RUN python3 -m venv /opt/p2pkit
 FROM pip AS libraries
 RUN python3 -c "import tomllib; \
 project = tomllib.load(open('pyproject.toml', 'rb'))['project']; \
-extras = 'view notebook capture clients fast student dask'.split(); \
+extras = 'view notebook capture clients edonkey fast student dask'.split(); \
 every = sum((project['optional-dependencies'][e] for e in extras), project['dependencies']); \
 print(*(one for one in every if not one.startswith('p2pkit')), sep='\n')" > requirements.txt \
     && /opt/p2pkit/bin/pip install -q --no-compile -r requirements.txt \

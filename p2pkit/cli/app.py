@@ -255,7 +255,8 @@ def node(
 @guarded
 def get(
     what: Annotated[
-        str, typer.Argument(help="A magnet link, torrent file, CID[/PATH] or CAR file.")
+        str,
+        typer.Argument(help="A magnet or ed2k link, torrent, CID[/PATH] or CAR file."),
     ],
     into: Annotated[Path, typer.Option(metavar="FOLDER", help="Destination folder.")],
     peer: Annotated[
@@ -271,16 +272,18 @@ def get(
             "--bootstrap",
             "-b",
             metavar="HOST:PORT",
-            help="A DHT node to find peers through.",
+            help="A DHT node or eDonkey server to find peers through.",
         ),
     ] = None,
     allow_outside: Outside = False,
 ) -> None:
-    """Download files from peers, by magnet link, torrent or CID.
+    """Download files from peers, by magnet link, torrent, ed2k link or CID.
 
     Existing data is verified and kept, so the same command resumes a download.
     """
-    system = import_module(f"p2pkit.cli.{'ipfs' if _is_ipfs(what) else 'torrent'}")
+    name = "ipfs" if _is_ipfs(what) else "torrent"
+    is_ed2k = what.strip().lower().startswith("ed2k:")
+    system = import_module(f"p2pkit.cli.{'edonkey' if is_ed2k else name}")
     system.run_get(what, into, peer or (), bootstrap or (), outside=allow_outside)
 
 

@@ -141,6 +141,7 @@ _EXPORTS = {
 
 for _target in BUILT_IN.values():  # a registered class needs no line above
     _folder, _class = _target.split(":")
-    _EXPORTS.setdefault(_folder, [_class])
+    if _class not in _EXPORTS.setdefault(_folder, []):
+        _EXPORTS[_folder].append(_class)
 
 __getattr__, __dir__, _ = lazy_loader.attach(__name__, submod_attrs=_EXPORTS)

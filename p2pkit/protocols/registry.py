@@ -39,6 +39,8 @@ BUILT_IN = {
     "cyclon": "peer_sampling:Cyclon",
     "direct": "pubsub:Direct",
     "dynamo": "dynamo:Dynamo",
+    "ed2k-server": "edonkey:Ed2kServer",
+    "edonkey": "edonkey:Edonkey",
     "floodsub": "pubsub:Floodsub",
     "gnutella": "gnutella:Gnutella",
     "gossipsub": "pubsub:Gossipsub",

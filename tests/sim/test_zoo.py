@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from p2pkit.harness.zoo import BUGS, WHOLE, Sharer, without
-from p2pkit.protocols import PROTOCOLS
+from p2pkit.protocols import PROTOCOLS, describe
 
 SEEDS = 200
 TAKEN_OUT = [(protocol, name) for protocol, names in BUGS.items() for name in names]
@@ -14,6 +14,7 @@ TAKEN_OUT = [(protocol, name) for protocol, names in BUGS.items() for name in na
 def test_each_protocol_between_peers_has_a_trial_and_a_bug() -> None:
     tried = {trial.protocol for trial in WHOLE.values()} | {Sharer.__base__}
     left = {name for name, one in PROTOCOLS.items() if one not in tried}
+    left -= {name for name in left if describe(PROTOCOLS[name]).trial}
 
     assert left == {"tracker", "turn"}  # servers, which never speak to their like
     assert {protocol for protocol, _ in TAKEN_OUT} == set(WHOLE)
