@@ -92,6 +92,7 @@ nav:
       - Gossip and membership: gossip.md
       - Flooding and random walks: search.md
       - BitTorrent: swarm.md
+      - eDonkey: edonkey.md
       - IPFS: ipfs.md
       - Replicated storage: storage.md
       - Streaming and updates: delivery.md
