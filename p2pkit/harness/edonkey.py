@@ -15,6 +15,9 @@ PART_BYTES = 2048
 CONTENT = b"".join(bytes([part]) * PART_BYTES for part in range(1, 6))[:-1]
 SERVER, SEEDER, CORRUPT, FIREWALLED = range(4)
 
+DOWNLOAD_S = 60.0
+"""The seeder alone needs 7.5 s to serve three peers, after they have found it."""
+
 
 class TrialPeer(Edonkey):
     """A peer whose methods refer to the one file of the trial."""
@@ -36,7 +39,8 @@ def all_download(run: Any) -> Verdict:
     """Check that every peer can get the true file once the faults have ended."""
     run[SEEDER].seed(True)  # a crash loses what was shared from memory
     names = [run[i].name for i in range(FIREWALLED, len(run))]
-    got = run.call_many([(one, "get", ()) for one in names], return_errors=True)
+    calls = [(one, "get", ()) for one in names]
+    got = run.call_many(calls, timeout_s=DOWNLOAD_S, return_errors=True)
     results = zip(names, got, strict=True)
     wrong = [f"{name} has {brief(one)}." for name, one in results if one != CONTENT]
     passed = len(names) - len(wrong)
@@ -60,7 +64,6 @@ TRIAL = Trial(
     part_bytes=PART_BYTES,
     max_upload=2.0 * PART_BYTES,
     slots=1,
-    timeout_s=5.0,
     retry_s=0.5,
     sources_s=4.0,
 )

@@ -255,6 +255,10 @@ def test_the_trial_holds(seeds):
     assert TRIAL.seeds(range(seeds), 1).outcome == "holds"
 
 
+def test_a_peer_logs_in_again_after_it_has_dialed_a_contact_as_a_source():
+    assert TRIAL.play(146).holds
+
+
 def test_the_trial_fails_if_parts_are_not_verified(monkeypatch):
     class AnyDigest:
         def update(self, data): ...

@@ -50,6 +50,8 @@ class Connections:
         taken = (self.session.stream, self.ctx.me.address, *self.session.servers[:1])
         is_new = address not in self.by_stream and address not in taken
         if is_new and peer.port and len(self.by_stream) < MAX_CONNECTIONS:
+            if address in self.session.servers:  # a contact that turns out to be a peer
+                self.session.servers.remove(address)
             self.by_stream[address] = Connection(address, True, self.ctx.now())
             self.ctx.connect(address)
 

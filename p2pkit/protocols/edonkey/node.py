@@ -185,9 +185,6 @@ class Edonkey(Protocol):
 
     def _tick(self) -> None:
         self._timer = self.ctx.after(TICK_S, self._tick)
-        # A contact that we have dialed as a source is no server.
-        known, dialed = self.session.servers, self.connections.by_stream
-        known[:] = [one for one in known if one not in dialed]
         self.session.tick()
         self.uploads.tick()
         self._run_downloads()
