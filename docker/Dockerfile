@@ -6,9 +6,9 @@ FROM ${BASE} AS pip
 WORKDIR /src
 COPY pyproject.toml constraints.txt ./
 COPY docker/wheelhouse ./docker/wheelhouse
-ENV PIP_CONSTRAINT=/src/constraints.txt PIP_FIND_LINKS=/src/docker/wheelhouse \
-    PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1
 ARG PIP_NO_INDEX=0
+ENV PIP_CONSTRAINT=/src/constraints.txt PIP_FIND_LINKS=/src/docker/wheelhouse \
+    PIP_NO_INDEX=$PIP_NO_INDEX PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1
 RUN python3 -m venv /opt/p2pkit
 
 # The libraries, in a stage of their own: changing a lecture does not reinstall them.
