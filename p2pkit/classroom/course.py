@@ -88,7 +88,7 @@ def student_files(source: Path, *, with_labs: bool = False) -> dict[str, bytes]:
         f"notebooks/{name}.ipynb": f"{LECTURES}/{path}"
         for name, path in numbered(source / "notebooks").items()
     }
-    others = ("labs/lab*.ipynb", "docs/**/*.md") if with_labs else ()
+    others = ("labs/lab*.ipynb", "labs/*.md", "docs/**/*.md") if with_labs else ()
     kept = [
         p.relative_to(source).as_posix() for one in others for p in source.glob(one)
     ]

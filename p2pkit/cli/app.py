@@ -277,7 +277,7 @@ def get(
     ] = None,
     allow_outside: Outside = False,
 ) -> None:
-    """Download files from peers, by magnet link, torrent, ed2k link or CID.
+    """Download files by magnet link, torrent, ed2k link or CID.
 
     Existing data is verified and kept, so the same command resumes a download.
     """

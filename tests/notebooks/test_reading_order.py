@@ -6,6 +6,8 @@ import posixpath
 import re
 from itertools import pairwise
 
+from IPython.core.inputtransformer2 import TransformerManager
+
 from p2pkit.classroom.course import LINK, PARTS, student_files
 from tests.notebooks.lectures import LECTURES, ROOT, cells
 
@@ -63,7 +65,7 @@ def test_the_students_copy_has_no_outputs_checks_or_dead_links():
             assert "NBVAL" not in source
             assert "<!-- check" not in source
             if cell["cell_type"] == "code":
-                nodes = ast.walk(ast.parse(source))
+                nodes = ast.walk(ast.parse(TransformerManager().transform_cell(source)))
                 assert not any(isinstance(node, ast.Assert) for node in nodes), name
             for link in LINK.findall(source) if cell["cell_type"] == "markdown" else ():
                 target = posixpath.join(posixpath.dirname(name), link)
