@@ -96,6 +96,6 @@ def test_a_keeper_that_never_stops_asking_fails_and_is_left(name, check) -> None
     verdict = check(LocalSubject({name: Restless}), Case(PARAMETERS, 7))
 
     assert 0 <= verdict.share < 1
-    words = ("read", "none", "a lookup applies")
+    words = ("read", "none", "a lookup queries")
     reads = [one for one in verdict.findings if any(w in one.claim for w in words)]
     assert [one.share for one in reads] == [0]
