@@ -132,3 +132,12 @@ def test_a_wrong_merkle_proof_check_loses_points(body: str) -> None:
     )
 
     assert solved("lab10_chain", wrong).check("1.2") < 12
+
+
+def test_a_push_that_hardly_spreads_is_told_so_by_the_cost_check() -> None:
+    wrong = "Push.pick = lambda self, count=1: list(self.view[:count])"
+
+    (finding,) = solved("lab1_gossip", wrong)._examine("1.4").findings
+
+    assert finding.share == 0
+    assert "spreads far enough" in finding.claim

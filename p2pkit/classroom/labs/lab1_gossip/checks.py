@@ -183,13 +183,20 @@ def costs_fanout(subject: Subject, case: Case) -> Verdict:
     bands = Bands(((1.0, 1.0), (1.2, 0.5), (2.0, 0.2)), floor=0.9)
     # What hardly spreads is cheap; it has not done the work.
     least = reached_by(case["fanout"]) / 2 * case["nodes"] * len(runs)
-    did_spread = needed / case["fanout"] > least
-    share = bands.share(spent, needed) if did_spread else 0.0
-    finding = Finding(
-        f"each informed node sends {case['fanout']} messages",
-        share, f"{needed:,} messages in {len(runs)} runs", f"{spent:,} messages",
-        "count one node's messages: does it send a copy twice, or reply?",
-    )  # fmt: skip
+    reached = needed // case["fanout"]
+    if reached > least:
+        finding = Finding(
+            f"each informed node sends {case['fanout']} messages",
+            bands.share(spent, needed), f"{needed:,} messages in {len(runs)} runs",
+            f"{spent:,} messages",
+            "count one node's messages: does it send a copy twice, or reply?",
+        )  # fmt: skip
+    else:
+        finding = Finding(
+            "the rumor spreads far enough to measure its cost", 0.0,
+            f"more than {int(least):,} informed nodes in {len(runs)} runs",
+            f"{reached:,} informed nodes", "pass 1.3 first",
+        )  # fmt: skip
     last = runs[-1]
     return Verdict((finding,), last.scenario.seed, last.last_events())
 
@@ -229,7 +236,7 @@ def _why_other_reach(mean: float, law: float) -> str:
     if mean < law:
         return (
             "too few nodes are reached: does every informed node send to fanout "
-            "different peers?"
+            "different peers, chosen at random?"
         )
     return "too many nodes are reached: does a node send more than fanout copies?"
 
