@@ -167,6 +167,7 @@ def test_the_view_says_that_the_cluster_is_closed_and_keeps_the_picture(visitor)
         visitor.open(view.url)
 
     visitor.wait_for(".p2p-status", "The cluster is closed")
+    visitor.wait_for(".p2p-hints", "drag the time slider")
     assert visitor.look("view => view.stage.shown.nodes.size") == 8
     view.close()
     assert visitor.tab.locator(".p2p-do-kill").count() == 0

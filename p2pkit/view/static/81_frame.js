@@ -29,8 +29,8 @@ Object.assign(View.prototype, {
   },
 
   arrange() {
-    const hints = this.about.live ? this.about.hints ?? [] : RECORDING_HINTS;
-    this.hints = section("Try this", true, make("ol", { className: "p2p-hints" }, ...hints.map((textContent) => make("li", { textContent }))));
+    this.hintList = make("ol", { className: "p2p-hints" });
+    this.hints = section("Try this", true, this.hintList);
     this.legend = make("div", { className: "p2p-legend" });
     this.caption = make("span", { className: "p2p-caption" });
     this.status = make("p", { className: "p2p-status", role: "status" });
@@ -134,7 +134,9 @@ Object.assign(View.prototype, {
     if (!this.stage) return;
     for (const part of this.parts) part.update();
     const { ticker, live } = this.about;
-    this.hints.hidden = !this.panel.head.hidden || !this.hints.querySelector("li");
+    const hints = live ? this.about.hints ?? [] : RECORDING_HINTS;
+    if (hasChanged(this.hintList, hints)) this.hintList.replaceChildren(...hints.map((textContent) => make("li", { textContent })));
+    this.hints.hidden = !this.panel.head.hidden || !hints.length;
     this.ticker.hidden = !this.player.element.hidden || this.picker.isOn;
     setText(this.ticker, ticker && live && this.isLive ? `Workload: ${ticker.ok ? "" : "failed: "}${ticker.text}` : "");
     this.describe();
