@@ -69,8 +69,10 @@ class Notebook:
         left, shell = {id(one): one for one in clusters}, self._shell
         if not left:
             return []
-        # The shell leads to everything, and a cluster to many objects.
+        # The shell leads to everything, its output streams to every thread that has
+        # written, and a cluster to many objects.
         ends = [shell, getattr(shell, "kernel", None), shell.user_ns, *self._cells]
+        ends += sys.stdout, sys.stderr
         seen = {id(one) for one in (*ends, shell.user_ns.get("_oh"))}
         todo = deque(self._roots())
         while todo and left:

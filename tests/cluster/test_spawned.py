@@ -232,7 +232,7 @@ def test_in_virtual_time_there_is_nowhere_to_start_a_program() -> None:
 def test_without_fork_a_foreign_program_is_refused() -> None:
     with (
         Cluster(Pinger, nodes=1, seed=7, launcher=SpawnLauncher()) as cluster,
-        pytest.raises(ClusterError, match="start it yourself"),
+        pytest.raises(ClusterError, match="start the program yourself"),
     ):
         cluster.spawn(SLEEP)
 

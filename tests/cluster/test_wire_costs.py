@@ -21,5 +21,5 @@ def test_each_way_tells_everybody_and_its_bill_adds_up(way):
 
 
 def test_another_way_is_refused_in_a_sentence():
-    with pytest.raises(LocalProtocolError, match="told by flooding, gossip, plumtree"):
+    with pytest.raises(LocalProtocolError, match="one of flooding, gossip, plumtree"):
         wire_costs.captured("shouting", NEWS)

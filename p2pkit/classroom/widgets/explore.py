@@ -19,7 +19,7 @@ Position = tuple[int, ...]
 
 MAX_CACHED = 256
 """Maximum plots kept per widget, at about 50 KB each."""
-MAX_SITE_FRAMES = 36
+MAX_SITE_FRAMES = 16
 """Maximum combinations precomputed for a site; beyond it one slider moves at a time."""
 
 _SLIDE = (
