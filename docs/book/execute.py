@@ -48,7 +48,7 @@ def record(name: str) -> None:
         watch(cluster, where="browser", show=False) as view,
     ):
         cluster.advance(SCENE_S)
-        view.save(BUILT / "gallery" / f"{name}.html")
+        view.save(BUILT / "gallery" / f"{name}.html", autoplay=True)
 
 
 def digest(*paths: Path) -> str:

@@ -33,6 +33,9 @@ MOVED = {
 }
 """Files of the repository, and where they would stand in docs/ as pages."""
 
+SEARCH_BOOSTS = {"course": 2, "labs": 0.5, "reference": 0.2}
+"""By folder: a search for a term should find the lecture that explains it first."""
+
 _notebooks: dict[str, Page] = {}
 
 
@@ -69,7 +72,8 @@ def on_files(files: Files, config: Any) -> None:
     texts["gallery.md"] += "".join(map(_exhibit, PROTOCOLS))
     texts["reference/commands.md"] = "\n\n".join(reference.command_line())
     for path, text in reference.filled(texts).items():
-        add(path, text)
+        boost = SEARCH_BOOSTS.get(path.partition("/")[0], 1)
+        add(path, f"---\nsearch:\n  boost: {boost}\n---\n\n{text}")
     for recording in BUILT.rglob("*.html"):
         add(recording.relative_to(BUILT).as_posix(), recording.read_bytes())
 

@@ -18,20 +18,20 @@ MARK = re.compile(r"<!-- reference: (.*?) -->")
 
 
 def described() -> list[tuple[str, str]]:
-    """Return (module, name) for each promised name that is not a member of a class."""
+    """Return (module, name) for each promised name; for a method, its class."""
     found = set()
     for name, _ in promised():
+        if name.startswith(COMMAND) or inspect.ismodule(value := find(name)):
+            continue
         parent, _, last = name.rpartition(".")
-        if name.startswith(COMMAND) or not inspect.ismodule(module := find(parent)):
-            continue
-        value = find(name)
-        if inspect.ismodule(value):
-            continue
-        is_defined = inspect.isclass(value) or inspect.isroutine(value)
-        if is_defined and value.__module__.startswith("p2pkit."):
-            found.add((value.__module__, value.__name__))
-        else:
-            found.add((module.__name__, last))
+        is_defined = inspect.isclass(value) or inspect.isfunction(value)
+        if is_defined and "<locals>" not in value.__qualname__:
+            module, top = value.__module__, value.__qualname__.partition(".")[0]
+            if module.startswith("p2pkit.") and not top.startswith("_"):
+                found.add((module, top))
+                continue
+        if inspect.ismodule(owner := find(parent)):
+            found.add((owner.__name__, last))
     return sorted(found)
 
 

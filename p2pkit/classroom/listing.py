@@ -63,7 +63,7 @@ class Listing:
             # Jupyter brings pygments; elsewhere plain text tells the same.
             return f'<pre style="{PAPER}">{html.escape(self.source)}</pre>'
         style = HtmlFormatter(
-            noclasses=True, style="friendly", nobackground=True, prestyles=PAPER
+            noclasses=True, style="default", nobackground=True, prestyles=PAPER
         )
         highlighted: str = highlight(self.source, PythonLexer(), style)
         return highlighted
