@@ -5,10 +5,12 @@ import os
 import re
 import subprocess
 import sys
+from contextlib import suppress
 from urllib.request import urlopen
 
 import pytest
 
+from tests.browser.lab import answers
 from tests.house import tree
 from tests.solutions import files_in, leaks
 
@@ -56,6 +58,9 @@ def test_lab_serves_the_students_copy_of_the_course(installed, tmp_path):
         try:
             found = (re.search(r"http://127.0.0.1:\d+", one) for one in server.stderr)
             address = next(filter(None, found))[0]
+            while not answers(address) and server.poll() is None:
+                with suppress(subprocess.TimeoutExpired):
+                    server.wait(0.1)
             with urlopen(f"{address}/api/contents/?token=secret") as reply:
                 shown = {one["name"] for one in json.load(reply)["content"]}
             with urlopen(f"{address}/api/contents/labs?token=secret") as reply:
