@@ -1,0 +1,162 @@
+"""The built site, in Chromium, with no other host in reach. Run by `make docs`."""
+
+import functools
+import html
+import re
+import threading
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import unquote
+
+import pytest
+from axe_playwright_python.sync_playwright import Axe
+
+from p2pkit.protocols import PROTOCOLS
+from tests.browser.conftest import CHROMIUM
+from tests.docs.surface import COMMAND, find, promised
+from tests.notebooks.lectures import LECTURES, ROOT
+from tests.solutions import files_in, leaks
+
+pytestmark = [pytest.mark.site, pytest.mark.timeout(300)]
+in_chromium = pytest.mark.skipif(CHROMIUM is None, reason="no Chromium is installed")
+
+SITE = ROOT / "site"
+PAGES = [
+    "index", "course/kademlia", "course/gossip", "labs/lab1_gossip", "testing",
+    "reference/cluster",
+]  # fmt: skip
+TERMS = {
+    "routing table": "course/kademlia",
+    "finger table": "course/chord",
+    "proof of work": "course/blockchain",
+    "hole punching": "course/behind_routers",
+    "erasure coding": "course/keeping_data",
+    "fault injection": "faults",
+    "random walk": "course/random_walks",
+}
+
+
+class Quiet(SimpleHTTPRequestHandler):
+    def log_message(self, *_):
+        pass
+
+
+@pytest.fixture(scope="module")
+def site():
+    handler = functools.partial(Quiet, directory=SITE)
+    with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
+        threading.Thread(target=server.serve_forever).start()
+        yield f"http://127.0.0.1:{server.server_port}"
+        server.shutdown()
+
+
+@pytest.fixture
+def tab(visitor):
+    visitor.tab.set_default_timeout(60_000)
+    visitor.tab.route(re.compile(r"^https?://(?!127\.0\.0\.1)"), lambda r: r.abort())
+    yield visitor.tab
+    assert visitor.hosts() == {"127.0.0.1"}
+
+
+def pages():
+    for path in SITE.rglob("*.html"):
+        if (
+            path.parent.name not in ("recordings", "gallery")
+            and path.name != "404.html"
+        ):
+            yield path, path.read_text("utf-8")
+
+
+def test_every_lecture_and_scene_is_there_and_no_solution():
+    texts = (one for one in files_in(SITE) if one[0].endswith((".html", ".ipynb")))
+
+    assert all((SITE / f"course/{one.stem}.html").is_file() for one in LECTURES)
+    assert all((SITE / f"gallery/{name}.html").is_file() for name in PROTOCOLS)
+    assert leaks(texts) == []
+
+
+def test_no_link_is_dead_and_nothing_loads_from_another_host():
+    wrong = []
+    for path, text in pages():
+        for tag, target in re.findall(r'<(\w+)[^<>]*? (?:src|href)="([^"#?]+)', text):
+            if re.match(r"[a-z]+:|//", target):
+                is_fine = tag == "a" or target.startswith("data:")
+            else:
+                is_fine = (path.parent / unquote(html.unescape(target))).exists()
+            wrong += [] if is_fine else [f"{path.name}: {target}"]
+
+    assert wrong == []
+
+
+def test_the_reference_has_every_promised_class_and_function():
+    text = "".join(path.read_text("utf-8") for path in SITE.glob("reference/*.html"))
+    described = {
+        one.rpartition(".")[2] for one in re.findall(r'id="(p2pkit\S+)"', text)
+    }
+    values = [
+        find(name)
+        for name, _ in promised()
+        if not name.startswith(COMMAND) and "._" not in name
+    ]
+    names = {
+        one.__name__
+        for one in values
+        if callable(one) and getattr(one, "__module__", "").startswith("p2pkit.")
+        if not one.__name__.startswith("_")  # the default of a public attribute
+    }
+
+    assert len(names) > 500
+    assert sorted(names - described) == []
+
+
+@in_chromium
+def test_the_recording_on_the_landing_page_plays(site, tab):
+    tab.goto(f"{site}/index.html")
+    view = tab.frame_locator("iframe").locator(".p2pkit[data-drawn]")
+
+    first = view.screenshot()
+
+    assert any(view.screenshot() != first for _ in range(100))
+
+
+@in_chromium
+def test_a_guess_is_revealed_and_a_slider_changes_its_plot(site, tab):
+    tab.goto(f"{site}/course/kademlia.html")
+    predict = tab.locator(".p2pkit-predict").first
+    explore = tab.locator(".p2pkit-explore").first
+    before = predict.inner_text(), explore.locator("img:visible").get_attribute("src")
+
+    predict.locator("input").fill("123")
+    predict.get_by_role("button").click()
+    explore.locator("input").first.press("ArrowRight")
+
+    assert "Result" not in before[0]
+    assert re.search(r"(?s)123.*Result", predict.inner_text())
+    assert explore.locator("img:visible").get_attribute("src") != before[1]
+
+
+@in_chromium
+def test_a_standard_term_finds_its_page(site, tab):
+    for term, page in TERMS.items():
+        tab.goto(f"{site}/index.html?q={term}")
+        results = tab.locator(".md-search-result__item > a")
+        results.first.wait_for(state="attached")
+        found = [one.get_attribute("href") for one in results.all()[:10]]
+
+        assert any(f"/{page}.html" in one for one in found), (term, found)
+
+
+@in_chromium
+@pytest.mark.parametrize("scheme", ["light", "dark"])
+@pytest.mark.parametrize("page", PAGES)
+def test_axe_finds_nothing_serious(site, tab, page, scheme):
+    tab.emulate_media(color_scheme=scheme, reduced_motion="reduce")
+    tab.goto(f"{site}/{page}.html")
+
+    violations = Axe().run(tab).response["violations"]
+
+    assert [
+        (one["id"], node["html"][:100], node["failureSummary"])
+        for one in violations
+        if one["impact"] in ("serious", "critical")
+        for node in one["nodes"][:3]
+    ] == []
