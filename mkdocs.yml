@@ -34,7 +34,9 @@ theme:
       toggle: {icon: material/weather-sunny, name: Switch to the light theme}
 
 plugins:
-  - search
+  - search:
+      fields:
+        title: {boost: 1}     # by default, one word in a heading outranks the whole term
   - mkdocstrings:
       handlers:
         python:

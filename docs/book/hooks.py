@@ -33,7 +33,7 @@ MOVED = {
 }
 """Files of the repository, and where they would stand in docs/ as pages."""
 
-SEARCH_BOOSTS = {"course": 2, "labs": 0.5, "reference": 0.2}
+SEARCH_BOOSTS = {"course": 1.5, "labs": 0.5, "reference": 0.2}
 """By folder: a search for a term should find the lecture that explains it first."""
 
 _notebooks: dict[str, Page] = {}
