@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from p2pkit.cluster.processes.private import why_no_private_network
-from tests.sizes import large
 
 
-# aMule publishes its files a minute after its start, so two scenarios are slow.
+# Two scenarios are slow, because aMule publishes its files a minute after its start.
+# In `downloads_from_us` it sometimes stalls; see docs/edonkey.md.
+@pytest.mark.thorough
 @pytest.mark.parametrize(
-    "scenario",
-    ["downloads_from_us", large("publishes_and_searches"), large("hashes_and_uploads")],
+    "scenario", ["downloads_from_us", "publishes_and_searches", "hashes_and_uploads"]
 )
 @pytest.mark.skipif(
     not all(map(shutil.which, ("amuled", "amulecmd", "ip"))),
