@@ -1,8 +1,9 @@
-"""A hash of numbers that is the same on every platform.
+"""A platform-independent hash of numbers.
 
 Python's `hash` of a number does not depend on ``PYTHONHASHSEED``, but it does depend on
-the word size. `stable_hash` is the built-in where that has 64 bits, because virtual
-time calls it for every message, and computes the same value everywhere else.
+the word size. `stable_hash` is the built-in hash on 64-bit platforms, which is fast,
+because virtual time calls it for every message, and computes the same value everywhere
+else.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ _PRIME_5 = 2870177450012600261
 
 
 def hash64(value: Numbers) -> int:
-    """Return the hash that 64-bit CPython gives a finite number or a tuple of them.
+    """Return the 64-bit CPython hash of a finite number or a tuple of numbers.
 
     Examples
     --------
