@@ -1,4 +1,4 @@
-"""What the nodes of lab 10 say to each other, and what they are given."""
+"""Messages, settings and the base class of the nodes of lab 10."""
 
 from __future__ import annotations
 
@@ -30,20 +30,20 @@ def pair_hash(left: bytes, right: bytes) -> bytes:
 
 
 def level_above(level: Sequence[bytes]) -> list[bytes]:
-    """Return the parents of a level; a last one without a partner gets itself."""
+    """Return the parents of a tree level; an odd last node is paired with itself."""
     padded = [*level, level[-1]]
     return [pair_hash(padded[i], padded[i + 1]) for i in range(0, len(level), 2)]
 
 
 class Payment(msgspec.Struct, frozen=True):
-    """Spends a coin, which can be done once."""
+    """A payment that spends a coin; each coin can be spent only once."""
 
     coin: int
     to: str
 
 
 class Block(Message, frozen=True):
-    """Payments on top of a parent. Take its `work` as proven."""
+    """A block of payments that extends a parent. Assume that its `work` is valid."""
 
     parent: bytes
     work: int
@@ -51,24 +51,24 @@ class Block(Message, frozen=True):
 
     @property
     def id(self) -> bytes:
-        """Its hash, which covers its parent's."""
+        """The block's hash, which covers the parent's hash."""
         return sha256(msgspec.msgpack.encode(self)).digest()[:8]
 
 
 class Have(Message, frozen=True):
-    """My tip."""
+    """An announcement of the sender's chain tip."""
 
     id: bytes
 
 
 class Get(Message, frozen=True):
-    """Send me that block."""
+    """A request for a block, by id."""
 
     id: bytes
 
 
 class Moved(Event, frozen=True):
-    """A node has a new tip, and has given up `undone` blocks for it."""
+    """A node switched to a new tip, rolling back `undone` blocks."""
 
     tip: bytes
     undone: int
@@ -82,25 +82,25 @@ class Config(Settings, frozen=True, kw_only=True):
 
 
 class Ledger:
-    """What your classes begin with: a node that lacks two decisions."""
+    """Base class for your nodes: you add the fork choice and the double-spend test."""
 
     def __init__(self, ctx: Context, config: Config) -> None:
         self.ctx, self.config = ctx, config
         self.view: tuple[Address, ...] = ()
         self.blocks: dict[bytes, Block] = {}  # by id, of all branches
         self.tip = GENESIS  # the id of the last block of the chain that we follow
-        self._early = Recent[bytes, Block](MOST_EARLY)  # came before their parents
+        self._early = Recent[bytes, Block](MOST_EARLY)  # orphans: parent unknown
 
     def is_better(self, block: Block) -> bool:
-        """Return whether to move to a block that was just stored: exercise 2."""
+        """Return whether a newly stored block should become the tip (exercise 2)."""
         raise NotImplementedError
 
     def spends_twice(self, block: Block) -> bool:
-        """Return whether to refuse a block that is not stored yet: exercise 3."""
+        """Return whether to reject a new block as a double spend (exercise 3)."""
         return False
 
     def branch(self, block_id: bytes) -> list[Block]:
-        """Return a stored block, its parent, and so on back to the first."""
+        """Return a stored block and all its ancestors, newest first."""
         found = []
         while block_id != GENESIS:
             found.append(self.blocks[block_id])
@@ -108,12 +108,12 @@ class Ledger:
         return found
 
     def bootstrap(self, contacts: Iterable[Address]) -> None:
-        """Keep the neighbors, and begin the rounds."""
+        """Store the neighbors and start the round timer."""
         self.view = tuple(contacts)
         self.ctx.after(self.config.round_s, self._on_round)
 
     def mine(self, work: int, coin: int, to: str) -> None:
-        """Put a block with one payment on our tip."""
+        """Mine a block with one payment on top of the current tip."""
         self._take(Block(self.tip, work, (Payment(coin, to),)))
 
     def best(self) -> bytes:
@@ -121,7 +121,7 @@ class Ledger:
         return self.tip
 
     def receive(self, sender: Address, message: Any) -> None:
-        """Send what is asked for; fetch a branch backwards until it meets our tree."""
+        """Serve block requests; fetch an unknown branch back to a known ancestor."""
         if isinstance(message, Get):
             if message.id in self.blocks:
                 self.ctx.send(sender, self.blocks[message.id])
@@ -161,10 +161,10 @@ class Ledger:
 
 
 class Parameters(Settings, frozen=True, kw_only=True):
-    """What differs from student to student."""
+    """The parameters that differ per student."""
 
     nodes: int
-    blocks: int  # that are mined in a run
+    blocks: int  # mined per run
     leaves: int  # of the largest Merkle tree
     seed: int  # of the run that the questions are about
 

@@ -1,4 +1,4 @@
-"""Lab 1, gossip: push, rumor mongering, and the repair behind both."""
+"""Lab 1, gossip: push, rumor mongering, and anti-entropy repair."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ __all__ = [
     "LAB", "Config", "Digest", "Known", "Learned", "Parameters", "Station", "Tell",
     "Want", "rumor_id", "who_told_whom",
 ]  # fmt: skip
-# Not `open`: whoever imports all must not lose Python's own.
+# `open` is left out so that `import *` does not shadow the built-in.
 
 LAB = Lab(
     slug="lab1_gossip",
@@ -39,5 +39,5 @@ open = opening(__name__)
 
 
 def who_told_whom(run: Run) -> Drawn:
-    """Draw who heard the news in a run, and from whom first."""
+    """Draw which nodes received the rumor in a run, and from which peer first."""
     return Drawn(map_of(run, Tell, "The path of the rumor"))

@@ -1,4 +1,4 @@
-"""The checks of lab 1: push, rumors, repair, and questions about a run of your own."""
+"""Checks of lab 1: push, rumor mongering, repair, and questions about your run."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ NEWS, OTHER = b"storm from the west", b"ice on the river"
 NEIGHBORS = 8
 
 SOONEST_S = 0.5
-"""Seconds of the run until a push is over: fifty hops of ten milliseconds."""
+"""Simulated time allowed for a push to finish: 50 hops of 10 ms."""
 
 
 @check(
@@ -181,7 +181,7 @@ def costs_fanout(subject: Subject, case: Case) -> Verdict:
     spent = sum(run.journal.count("sent") for run in runs)
     needed = sum(len(informed(run, Tell)) for run in runs) * case["fanout"]
     bands = Bands(((1.0, 1.0), (1.2, 0.5), (2.0, 0.2)), floor=0.9)
-    # What hardly spreads is cheap; it has not done the work.
+    # A rumor that barely spreads is cheap, so require a minimum coverage first.
     least = reached_by(case["fanout"]) / 2 * case["nodes"] * len(runs)
     reached = needed // case["fanout"]
     if reached > least:
@@ -202,7 +202,7 @@ def costs_fanout(subject: Subject, case: Case) -> Verdict:
 
 
 def reached_by(fanout: int) -> float:
-    """Return the share that infect-and-die reaches: the pi of 1 - pi = exp(-f pi).
+    """Return the coverage of infect-and-die: the solution of 1 - pi = exp(-f pi).
 
     Examples
     --------
@@ -242,9 +242,9 @@ def _why_other_reach(mean: float, law: float) -> str:
 
 
 def _is_random(push: type, case: Case) -> Finding:
-    """Return whether every neighbor is chosen at one time or another.
+    """Check that every neighbor is chosen as a recipient at least once.
 
-    There are so many tries that chance leaves one out once in ten thousand times.
+    With this many tries, a correct solution misses one with probability 1e-4.
     """
     chosen, left_out = set(), max(0.01, 1 - case["fanout"] / NEIGHBORS)
     tries = ceil(log(1e-4 / NEIGHBORS) / log(left_out))
@@ -287,7 +287,7 @@ ROUNDS = 12
 STRANGE = "a Known for an unknown rumor is ignored"
 
 QUIET_S = 2.0
-"""Ten rounds without a message: nobody tells any more."""
+"""Ten rounds without a message: the rumor has stopped spreading."""
 
 BANDS = Bands(((1.15, 1.0), (1.5, 0.6), (2.0, 0.3)), floor=0.5)
 
@@ -444,7 +444,7 @@ def costs_rounds(subject: Subject, case: Case) -> Verdict:
 
 
 def residue_of(k: int) -> float:
-    """Return the share that is left out: the s of s = exp(-(k + 1)(1 - s)).
+    """Return the residue (share not reached): the s of s = exp(-(k + 1)(1 - s)).
 
     Examples
     --------
@@ -460,7 +460,7 @@ def _one(subject: Subject, case: Case) -> OneNode:
 
 
 def _rounds(node: OneNode, case: Case, count: int) -> list[Said]:
-    """Let some rounds pass; return what the node says meanwhile."""
+    """Run `count` rounds and return the messages that the node sends."""
     return node.wait(count * config_of(case).round_s)
 
 
