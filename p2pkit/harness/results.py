@@ -22,7 +22,7 @@ from p2pkit.observe.frames import Flight
 from p2pkit.observe.verdict import Outcome, Verdict
 
 MAX_CALLS = 60
-"""Maximum number of calls of a run that its text lists in full."""
+"""Maximum number of calls that the report of a run lists in full."""
 
 NEAR = 0.1
 """Relative difference up to which virtual time and real sockets count as agreeing."""
@@ -66,7 +66,7 @@ class Case(msgspec.Struct, frozen=True):
 
     @classmethod
     def read(cls, text: str) -> Case:
-        """Parse what `text` returned; raise `LabError` if that is not possible."""
+        """Parse the output of `text`; raise `LabError` if it is malformed."""
         try:
             seed, nodes, steps, *rest = literal_eval(text)
             return cls(seed, nodes, tuple(Step(*one) for one in steps), *rest)
@@ -272,7 +272,7 @@ class Seeds(NamedTuple):
         return "inconclusive" if self.unknown or self.is_cut_short else "holds"
 
     def coverage(self) -> str:
-        """Return as text in how many seeds each event, message and fault occurred."""
+        """Format the number of seeds that reached each event, message and fault."""
         lines = []
         for group, counts in self.reached.items():
             seen = ", ".join(f"{name} {n:,}" for name, n in counts.items() if n)

@@ -1,4 +1,4 @@
-"""Runs: what came of a scenario, for checks to judge."""
+"""Run a scenario and record its messages and events for checks to inspect."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ E = TypeVar("E", bound=Event)
 LAST_EVENTS = 10
 
 STATES: Mapping[str, State] = {"kill": "dead", "stop": "dead", "pause": "paused"}
-"""The state in which a fault leaves a node, unless that is alive."""
+"""The node state after each fault; other faults leave the node alive."""
 
 COLLECTORS: list[list[Any]] = []
 """Lists to which each new `Run` and `OneNode` adds itself, see `collected`."""
@@ -49,7 +49,7 @@ COLLECTORS: list[list[Any]] = []
 
 @contextmanager
 def collected() -> Iterator[list[Any]]:
-    """Collect every `Run` and `OneNode` that any thread creates meanwhile."""
+    """Collect every `Run` and `OneNode` that any thread creates inside the block."""
     COLLECTORS.append([])
     try:
         yield COLLECTORS[-1]
@@ -58,21 +58,21 @@ def collected() -> Iterator[list[Any]]:
 
 
 class Run:
-    """A scenario that was run.
+    """The record of one execution of a scenario.
 
     Attributes
     ----------
     scenario : Scenario
-        What was run.
+        The scenario that was run.
     journal : Journal
         Every message, as the driver saw it.
     records : list of Record
-        Every event that nodes emitted. They are what the class says of itself.
+        Every event that nodes emitted, as self-reported by the class under test.
     nodes : list
         The drivers' nodes, by number.
     results : dict of int to object
-        What acts returned, by their place in ``scenario.acts``; of an operation what it
-        ended with, be it an error.
+        The return value of each act, by index in ``scenario.acts``; for an operation,
+        its result or its error.
     """
 
     def __init__(self, scenario: Scenario, journal: Journal) -> None:
@@ -92,7 +92,7 @@ class Run:
 
     @property
     def was_cut_short(self) -> bool:
-        """Whether it sent more messages than allowed, or timers rang without end."""
+        """Whether the run hit its message limit or got stuck in a timer loop."""
         return self.journal.is_full or self.journal.is_endless
 
     @property
@@ -108,7 +108,7 @@ class Run:
 
     @property
     def failure(self) -> StudentError | None:
-        """The first error of the class that ran, if there was one."""
+        """The first error raised by the class under test, if any."""
         return next(iter(self.failures.values()), None)
 
     def ask(self, node: int, verb: str, *args: Any) -> Any:
@@ -130,14 +130,14 @@ class Run:
         ]
 
     def act(self, number: int, arguments: tuple[Any, ...]) -> None:
-        """Do one act of the scenario; called by who runs it."""
+        """Perform one act of the scenario; called by the scenario runner."""
         act = self.scenario.acts[number]
         node = self.nodes[act.node]
         if node.state is NodeState.ALIVE:
             node.guard(self._ask, number, act, arguments)
 
     def note_failures(self) -> None:
-        """Take up what went wrong inside the nodes."""
+        """Collect the nodes' errors and crashes in `failures`."""
         for node in self.nodes:
             if isinstance(node.protocol, Examined) and node.protocol.failure:
                 self.failures.setdefault(node.name, node.protocol.failure)
@@ -158,7 +158,7 @@ class Run:
             (one.at_s, f"T={one.at_s:.3f} {one.node} says {shown(one.event)}")
             for one in records[-LAST_EVENTS:]
         ]
-        # The sort is stable: of one moment, messages stand before what they led to.
+        # The sort is stable: at equal times, messages precede the events they caused.
         told.sort(key=lambda one: one[0])
         return tuple(text for _, text in told[-LAST_EVENTS:])
 
@@ -245,16 +245,16 @@ def _listed(counts: Mapping[str, int]) -> str:
     return ", ".join(f"{count:,} {kind}" for kind, count in counts.items())
 
 
-# Playing: a scenario in virtual time, the same for the same seed.
+# Running a scenario in virtual time; the seed determines the run.
 
 STEP_S = 0.25
-"""How often `until` is asked, in seconds of the run."""
+"""Interval between evaluations of `until`, in seconds of run time."""
 
 Until = Callable[[Run], bool]
 
 
-class _CutShort(Exception):  # ends a run from inside; nobody else sees it
-    """The journal is full, or time stands still."""
+class _CutShort(Exception):  # internal: aborts a run and never reaches the caller
+    """The journal is full, or virtual time has stopped advancing."""
 
 
 def play(protocol: type[Any], scenario: Scenario, until: Until | None = None) -> Run:
@@ -263,16 +263,16 @@ def play(protocol: type[Any], scenario: Scenario, until: Until | None = None) ->
     Parameters
     ----------
     protocol : type
-        What `Subject.protocol` returned, or what a `Cluster` runs.
+        The result of `Subject.protocol`, or any class that a `Cluster` can run.
     scenario : Scenario
-        What to run.
+        The scenario to run.
     until : callable, optional
         Ends the run early, once it holds.
 
     Returns
     -------
     Run
-        What came of it. It may have been cut short, and nodes may have failed: see
+        The recorded run. It may have been aborted, and nodes may have failed: see
         `require_whole`.
     """
     sim = Simulation(seed=scenario.seed, faults=Plan(link=scenario.link))
@@ -291,12 +291,12 @@ def play(protocol: type[Any], scenario: Scenario, until: Until | None = None) ->
 def play_whole(
     protocol: type[Any], scenario: Scenario, until: Until | None = None
 ) -> Run:
-    """Run a scenario in virtual time, and insist that it came to its end.
+    """Run a scenario in virtual time, and require that it completes.
 
     Raises
     ------
     LabError
-        If the class raised an error, or sent far too much.
+        If the class raised an error, or exceeded the message limit.
     """
     run = play(protocol, scenario, until)
     require_whole(run)
@@ -312,12 +312,12 @@ def _advance(sim: Simulation, run: Run, until: Until | None) -> None:
 
 
 class _Breath:
-    """Looks now and then whether a run should go on."""
+    """A periodic check that aborts a run that is stuck or over its message limit."""
 
     def __init__(self, run: Run) -> None:
         self.journal, self.taken = run.journal, 0
-        # A message is sent, heard, and may set a timer; ten times that is no progress.
-        # Each time that `until` is asked there is a look as well.
+        # A message is sent, received and may set a timer; ten times that means stuck.
+        # Each evaluation of `until` also triggers one check.
         asked = int(run.scenario.lasts_s / STEP_S)
         self.most = 10 * run.scenario.most_messages // BREATH + 10 + asked
 
@@ -329,8 +329,8 @@ class _Breath:
             raise _CutShort
 
 
-# Playing on sockets shows that a class works outside virtual time. Timing is the
-# machine's, so checks should ask what must hold, and not when.
+# Running on sockets shows that a class works outside virtual time. Timing depends on
+# the machine, so checks should assert what holds, not when.
 
 HOST = "127.0.0.1"
 
@@ -338,11 +338,11 @@ HOST = "127.0.0.1"
 def play_on_sockets(
     protocol: type[Any], scenario: Scenario, until: Until | None = None
 ) -> Run:
-    """Do what `play` does on real sockets, in real time.
+    """Run a scenario like `play`, but on real sockets and in real time.
 
-    Every node is in this process, and has a port of 127.0.0.1.
+    All nodes run in this process, each on a port of 127.0.0.1.
     """
-    # A notebook has an event loop already, so this one has a thread of its own.
+    # A notebook already runs an event loop, so run ours in a separate thread.
     with ThreadPoolExecutor(1, "sockets") as thread:
         return thread.submit(asyncio.run, _play(protocol, scenario, until)).result()
 
@@ -362,7 +362,7 @@ async def _play(protocol: type[Any], scenario: Scenario, until: Until | None) ->
 
 
 async def _pass(network: Network, run: Run, until: Until | None, at_s: float) -> None:
-    """Let time pass until a moment of the run, unless it is over before."""
+    """Wait until run time `at_s`, or until the run ends if that is earlier."""
     if at_s > network.now():
         await network.run_until(
             lambda: run.was_cut_short or (until is not None and until(run)),
@@ -370,7 +370,7 @@ async def _pass(network: Network, run: Run, until: Until | None, at_s: float) ->
         )
 
 
-# Stages: the nodes of a scenario in a driver, and all that is to happen to them.
+# Stages: a scenario's nodes in a driver, with their scheduled calls and faults.
 
 Call = Callable[[], None]
 FATES = ("kill", "stop", "pause", "resume", "start")
@@ -379,7 +379,7 @@ FATES = ("kill", "stop", "pause", "resume", "start")
 class Stage:
     """A scenario, set up in a `Simulation` or a `Network`.
 
-    `run` gets the nodes; `listen` gives the address of each, by its number.
+    The nodes are added to `run`; `listen` maps a node number to its address.
     """
 
     def __init__(
@@ -396,7 +396,7 @@ class Stage:
             run.nodes.append(self._add(number))
 
     def calendar(self) -> list[tuple[float, Call]]:
-        """Return what is to happen, in order of time."""
+        """Return the scheduled starts, partitions, calls and faults in time order."""
         scenario = self.scenario
         entries: list[tuple[float, Call]] = []
         for number in range(scenario.nodes):
@@ -414,7 +414,7 @@ class Stage:
             (fate.at_s, partial(self._befall, fate.node, fate.what))
             for fate in scenario.fates
         ]
-        return sorted(entries, key=lambda one: one[0])  # stable: as given, if at once
+        return sorted(entries, key=lambda one: one[0])  # stable: ties keep their order
 
     def _require_possible(self) -> None:
         scenario, count = self.scenario, self.scenario.nodes
@@ -479,26 +479,26 @@ class Stage:
             self.run.nodes[number] = self._add(number)
             self._start(number)
         elif self.run.nodes[number].state is not NodeState.DEAD:
-            # Whose class has failed is dead already: the run tells that, not its fate.
+            # A crashed node is already dead: report the crash, not the fault.
             getattr(self.run.nodes[number], what)()
 
 
-# Journals: every message of a run as its driver saw it. Checks judge by nothing else.
+# Journals: every message of a run as its driver saw it. Checks rely only on these.
 #
-# What nodes say of themselves may be wrong, or a lie; what they sent and were given is
-# noted by the driver.
+# A node's own reports may be wrong or dishonest, whereas the driver records what it
+# actually sent and received.
 
 SHOWN_BYTES = 24
-"""Text in a message up to which all of it is written out."""
+"""Maximum length in bytes of a text field that is shown in full."""
 
 Way = Literal["sent", "heard", "lost"]
 
 
 class Entry(NamedTuple):
-    """One message as one end of it saw it.
+    """One message as seen by its sender or its receiver.
 
-    `at_s` are seconds of the run, `node` and `peer` names, `message` the decoded value,
-    or None where it was lost, and `data` its bytes.
+    `at_s` is the run time in seconds, `node` and `peer` are names, `message` is the
+    decoded value (None if it was lost), and `data` its bytes.
     """
 
     at_s: float
@@ -535,7 +535,7 @@ class Journal:
         self.names, self.now, self.most = names, now, most
         self.entries: list[Entry] = []
         self.messages_sent = 0
-        self.is_endless = False  # timers rang without end; set by who runs it
+        self.is_endless = False  # stuck in a timer loop; set by the runner
 
     @property
     def is_full(self) -> bool:
@@ -543,16 +543,16 @@ class Journal:
         return self.messages_sent > self.most
 
     def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
-        """Note a message that a node sent."""
+        """Record a message that a node sent."""
         self.messages_sent += 1
         self._note(node, to, "sent", message, data)
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
-        """Note a message that a node was given."""
+        """Record a message that a node received."""
         self._note(node, sender, "heard", message, data)
 
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
-        """Note a message that got lost at a node."""
+        """Record a message that was dropped at a node."""
         self._note(node, peer, "lost", None, data)
 
     def name_of(self, address: Address) -> str:
@@ -575,18 +575,18 @@ class Journal:
         return dict(sorted(kinds.items()))
 
     def bytes_sent(self) -> int:
-        """Return the payload bytes of all that was sent."""
+        """Return the total payload bytes sent."""
         return sum(len(entry.data) for entry in self.of("sent"))
 
     def first_heard(self, kind: type[Any]) -> dict[str, Entry]:
-        """Return, by node, the first message of a class that it was given."""
+        """Return the first message of a class that each node received."""
         first: dict[str, Entry] = {}
         for entry in self.of("heard", kind):
             first.setdefault(entry.node, entry)
         return first
 
     def flights(self) -> list[Flight]:
-        """Return the messages with both their ends, for a space-time diagram."""
+        """Pair each send with its receipt, for a space-time diagram."""
         back = {name: address for address, name in self.names.items()}
         sightings = [
             Sighting(
@@ -608,7 +608,7 @@ class Journal:
 
 
 def shown(message: Any) -> str:
-    """Return a message as a reader sees it: ids as hex, cut where they are long."""
+    """Format a message for display, with ids in hex and long values truncated."""
     if message is None:
         return "nothing"
     fields = (
@@ -628,15 +628,15 @@ def _field(value: Any) -> str:
     return repr(value)
 
 
-# Determinism: the same run twice, among nodes that live elsewhere.
+# Determinism: repeat a run with the nodes at different addresses.
 #
-# A protocol that is run again with the same seed must do the same. In one process it
-# would, even if it iterates a set, whose order comes from the hashes of its members. So
-# the second run takes place at other addresses: in the same order, with other hashes.
-# Whoever lets the order of a set reach a message now does something else.
+# A protocol must behave identically when rerun with the same seed. Within one process
+# it would even if it iterates a set, whose order depends on its members' hashes. So the
+# repeat uses other addresses, which sort in the same order but hash differently. A
+# protocol that lets set order affect a message then behaves differently.
 
 ELSEWHERE = (77, 143)
-"""Subnets where a run is repeated, other than that of all runs."""
+"""Subnets for the repeated runs; both differ from the default subnet."""
 
 HINT = (
     "does something depend on the order of a set, on hash(), on the clock, or on a "
