@@ -1,10 +1,11 @@
-"""Signed programs: the volunteer has to trust the project, too.
+"""Code signing: the volunteer has to trust the project, too.
 
-What it shows: a client keeps the first key that a project sends, and starts no program
-that this key has not signed. An attacker who takes over a mirror later cannot run code.
-The protocol demands RSA of 1,024 bits over MD5. Both are too weak today: a format that
-is on a million machines outlives its cryptography. It is written out here because a key
-has to follow from the run's seed, which no library offers.
+What it shows: a client pins the first key that a project sends, and runs only programs
+signed with it. An attacker who compromises a mirror later cannot run code. The protocol
+requires 1,024-bit RSA over MD5. Both are too weak today: a format deployed on a million
+machines outlives its cryptography. RSA is implemented here because keys must be derived
+from the run's seed, which no library supports.
+
 Source: RFC 8017, section 9.2, without the DigestInfo. Read next: ``files.py``.
 """
 
@@ -23,7 +24,7 @@ _SMALL_FACTORS = factorial(2000)
 
 
 class SigningKey:
-    """The key pair that follows from a secret.
+    """An RSA key pair, derived deterministically from a secret.
 
     Examples
     --------
@@ -58,7 +59,7 @@ def _padded(data: bytes) -> int:
 
 @lru_cache(maxsize=64)
 def _prime(secret: bytes) -> int:
-    """Return a prime of 512 bits; Fermat's test will do for numbers nobody chose."""
+    """Return a 512-bit prime; Fermat's test suffices for non-adversarial input."""
     start = int.from_bytes(sha512(secret).digest()) | 0b11 << 510 | 1
     return next(
         n

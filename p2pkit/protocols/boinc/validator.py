@@ -1,9 +1,10 @@
-"""The validator: counts votes, grants credit, and undoes what a liar has done.
+"""The validator: counts votes, grants credit, and reverts a saboteur's results.
 
-What it shows: a vote finds out who is in the minority; only a spot check finds out who
-is wrong. Catching a liar once is enough if all its earlier results are done again.
+What it shows: voting identifies the minority; only a spot check identifies a wrong
+result. Catching a saboteur once is enough if all its earlier results are recomputed.
+
 Source: Sarmenta 2002, spot-checking with blacklisting and backtracking.
-Read next: ``volunteer.py``, the other side.
+Read next: ``volunteer.py``, the client side.
 """
 
 from __future__ import annotations
@@ -24,13 +25,13 @@ from p2pkit.protocols.boinc.replication import credit_for, is_hopeless, leaders
 from p2pkit.protocols.boinc.scheduler import MAX_TASKS, Scheduler
 
 MAX_FAILURES = 3
-"""Hosts on which a unit's program must crash before the unit is given up."""
+"""Number of hosts on which a work unit must crash before it is abandoned."""
 
 Compute = Callable[[Unit], Operation[bytes]]
 
 
 class Validator:
-    """Decides units; `compute` runs one on the project's own machine."""
+    """The validator of work units; `compute` runs one on the project's machine."""
 
     def __init__(self, db: Database, config: BoincConfig, compute: Compute) -> None:
         self.db, self.config, self.compute = db, config, compute
@@ -54,7 +55,7 @@ class Validator:
         self.review(unit)
 
     def review(self, unit: Unit) -> None:
-        """Draw the consequences of what has happened to a unit's tasks."""
+        """Accept, abandon or requeue a work unit, given the state of its tasks."""
         if unit.state == "open":
             if len(most := leaders(unit)) >= unit.quorum:
                 self._accept(unit, most[0].output)
@@ -95,14 +96,14 @@ class Validator:
         self.on_end(unit)
 
     def _judge(self, unit: Unit) -> None:
-        """Hold each new result against the accepted one."""
+        """Compare each new result with the accepted one; score and credit hosts."""
         caught = []
         for task in unit.having("returned"):
             host, is_valid = self.db.hosts[task.host], task.output == unit.output
             task.state = "valid" if is_valid else "invalid"
             if is_valid:
                 self._pay(task, credit_for(task, unit, self.config))
-            # A result that was only compared with itself says nothing of its host.
+            # A result compared only with itself is no evidence about its host.
             if (unit.quorum > 1 or unit.is_checked) and not task.is_scored:
                 task.is_scored = True
                 host.confirmed += is_valid
@@ -121,7 +122,7 @@ class Validator:
         self.db.put(host, Credited(task.name, host.name, credit))
 
     def _ban(self, host: Host, batch: str) -> None:
-        """Void a host's votes, in this batch and in all that are unfinished."""
+        """Ban a host and void its votes in this batch and all unfinished ones."""
         host.is_banned = True
         self.db.put(host, Banned(host.name))
         for task in self.scheduler.given[host.name]:

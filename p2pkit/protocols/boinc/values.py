@@ -1,8 +1,8 @@
-"""Inputs and results as bytes: JSON, with a tag for each type that JSON lacks.
+"""Serialization of inputs and results: JSON, with a tag for each type JSON lacks.
 
-Results come from untrusted hosts, so they are never unpickled. Votes are counted on
-these bytes, without reading them. This file is also the first half of every program
-that is sent out, and needs nothing but Python.
+Results come from untrusted hosts, so they are never unpickled. Voting compares the
+serialized bytes without decoding them. This file is also the first half of every
+program sent to volunteers, so it depends only on Python itself.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from collections.abc import Callable
 from typing import Any
 
 RAISED = b"raised "
-"""Begins the output of a job that raised: that is a result, and is voted on."""
+"""Output prefix of a job that raised; an exception is a result and is voted on."""
 
 
 def dumps(value: Any) -> bytes:
-    """Return the bytes of plain data; raises `TypeError` for other objects.
+    """Serialize plain data; raises `TypeError` for other objects.
 
     Examples
     --------
@@ -28,26 +28,26 @@ def dumps(value: Any) -> bytes:
 
 
 def loads(data: bytes) -> Any:
-    """Return the value in `data`; raises `ValueError` if there is none."""
+    """Deserialize `data`; raises `ValueError` if it is malformed."""
     try:
         return json.loads(data, object_hook=_untagged)
-    except Exception as error:  # each reader fails in its own way
+    except Exception as error:  # each decoder raises different errors
         raise ValueError(error) from error
 
 
 def apply(job: Callable[[Any], Any], data: bytes) -> bytes:
-    """Return the output of a job for an input."""
+    """Run a job on a serialized input and return the serialized output."""
     value = loads(data)
     try:
         return dumps(job(value))
     except (ImportError, MemoryError):
-        raise  # what this machine lacks, another may have
+        raise  # specific to this host; another may succeed
     except (Exception, SystemExit) as error:  # noqa: BLE001  # the job is anybody's
         return RAISED + describe(error).encode(errors="replace")
 
 
 def describe(error: BaseException) -> str:
-    """Return an error in one line, without addresses, which differ between hosts."""
+    """Format an error as one line, without host-specific memory addresses."""
     said = re.sub(r" at 0x\w+", "", f"{type(error).__name__}: {error}")
     return " ".join(said.split())[:300]
 
@@ -94,4 +94,4 @@ _TAGS: dict[str, tuple[type, Callable[[Any], Any], Callable[[Any], Any]]] = {
     "complex": (complex, str, complex),
     "range": (range, lambda x: [x.start, x.stop, x.step], lambda x: range(*x)),
 }
-"""By tag: the type, how it is written, and how it is read."""
+"""The type, encoder and decoder for each tag."""

@@ -1,7 +1,8 @@
-"""A volunteer: ask for work, fetch, compute, upload, report, and ask again.
+"""The volunteer's loop: request work, download, compute, upload, report.
 
-What it shows: the volunteer begins every exchange, so it works behind any firewall and
-may disappear at any line. It starts nothing that the project has not signed.
+What it shows: the volunteer initiates every exchange, so it works behind any firewall
+and may disappear at any point. It runs only programs that the project has signed.
+
 Source: the BOINC client, reduced to one project and one core.
 Read next: ``machine.py`` makes it slow, absent or dishonest.
 """
@@ -20,11 +21,11 @@ from p2pkit.protocols.boinc.wire import checksum, element, every, number, text
 from p2pkit.protocols.http import Request
 
 REFUSED_S = 10.0
-"""How long a volunteer stays away after it was turned down, or sent a bad file."""
+"""Back-off time after a rejected request or an invalid download."""
 
 
 class Attachment(Struct):
-    """What a volunteer keeps on disk; its tasks the project sends again."""
+    """A volunteer's persistent state; tasks are not saved, the project resends them."""
 
     project: Address
     key: str = ""
@@ -34,12 +35,12 @@ class Attachment(Struct):
 
 
 class Volunteer:
-    """Works for one project; a `Session` steps `work`."""
+    """A client that works for one project; a `Session` drives the `work` generator."""
 
     def __init__(self, ctx: Context, machine: Machine, at: Attachment) -> None:
         self.ctx, self.machine, self.at = ctx, machine, at
-        self.task = ""  # what it computes now
-        self._program = b""  # the latest one whose signature was good
+        self.task = ""  # name of the running task
+        self._program = b""  # the latest program with a valid signature
 
     def work(self, joined: Operation[None]) -> Steps[None]:
         reports: list[str] = []
@@ -81,7 +82,7 @@ class Volunteer:
         return reply
 
     def _do(self, task: str, reply: str) -> Steps[str]:
-        """Carry out one task, and return its report."""
+        """Run one task and return its report."""
         unit = _named(reply, "workunit", text(task, "wu_name"))
         app = _named(reply, "file_info", text(unit, "app_name"))
         if not self._program or checksum(self._program) != text(app, "md5_cksum"):
@@ -134,7 +135,7 @@ def _download(info: str) -> Steps[bytes]:
 
 
 def _upload(info: str, data: bytes) -> Steps[str]:
-    """Hand in an output; return why that failed, or nothing."""
+    """Upload an output; return the error message, or an empty string on success."""
     if len(data) > (most := number(info, "max_nbytes")):
         return f"its output has {len(data)} bytes, and max_output_bytes is {most:.0f}"
     path = wire.path_of(text(info, "upload_url"))

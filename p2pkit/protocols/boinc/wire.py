@@ -1,8 +1,8 @@
-"""BOINC's wire: HTTP, and in its bodies something that looks like XML.
+"""BOINC's wire format: HTTP with XML-like bodies.
 
-It is not quite XML. An upload ends in raw bytes, a task's error output is pasted in as
-it is, and parts of the client read line by line. So we write one tag a line, and read
-by searching for tags, which also leaves no entities to expand.
+The bodies are not valid XML. An upload ends in raw bytes, a task's stderr is included
+unescaped, and parts of the client parse line by line. So we write one tag per line and
+parse by searching for tags, which also rules out entity expansion.
 """
 
 from __future__ import annotations
@@ -23,17 +23,17 @@ COMPUTE_ERROR, UPLOADED = 3, 5
 """States of a reported task."""
 
 DOWNLOAD_FAILED = -186
-"""Exit status of a task that never ran, for a file was missing or forged."""
+"""Exit status of a task that never ran because a file was missing or forged."""
 
 RESUMED_BYTES = 8192
-"""From this size on a client asks how much of an upload has arrived before."""
+"""Minimum upload size at which a client asks for the offset to resume from."""
 
 PART = "PART"
-"""Method under which the beginning of an upload is handed over; it gets no answer."""
+"""Pseudo-method that delivers an incomplete upload; it gets no response."""
 
 
 class Refusal(RemoteProtocolError):
-    """A broken rule: `reason` names the counter, `why` is the sentence."""
+    """A protocol violation: `reason` names the counter, `why` is the error message."""
 
     def __init__(self, reason: str, why: str) -> None:
         super().__init__(reason)
@@ -41,7 +41,7 @@ class Refusal(RemoteProtocolError):
 
 
 def element(tag: str, /, *children: str, **fields: object) -> str:
-    """Return an element: first the fields, then the children as they are.
+    """Build an XML element from the escaped fields, then the children verbatim.
 
     Examples
     --------
@@ -57,20 +57,20 @@ def element(tag: str, /, *children: str, **fields: object) -> str:
 
 
 def every(xml: str, tag: str) -> Iterator[str]:
-    """Yield what stands inside each element of that name."""
+    """Yield the content of each element with this tag."""
     opening, closing, end = f"<{tag}>", f"</{tag}>", 0
     while (at := xml.find(opening, end)) >= 0 and (end := xml.find(closing, at)) >= 0:
         yield xml[at + len(opening) : end].strip()
 
 
 def text(xml: str, tag: str) -> str:
-    """Return what stands inside the first such element; nothing if there is none."""
+    """Return the content of the first element with this tag, or an empty string."""
     inside, closed, _ = xml.partition(f"<{tag}>")[2].partition(f"</{tag}>")
     return inside.strip() if closed else ""
 
 
 def number(xml: str, tag: str) -> float:
-    """Return an element's number; 0 if there is none, or none that makes sense."""
+    """Parse an element as a number; 0 if it is missing, malformed or out of range."""
     try:
         value = float(text(xml, tag) or 0)
     except ValueError:
@@ -83,12 +83,12 @@ def checksum(data: bytes) -> str:
 
 
 def path_of(url: str) -> str:
-    """Return the path of a URL: our volunteers call no machine but their project."""
+    """Return only the path of a URL: our volunteers contact only their project."""
     return quote("/" + url.split("/", 3)[-1])
 
 
 def upload_of(info: str, data: bytes, offset: int = 0) -> bytes:
-    """Return the body that uploads a file from `offset` on; its tags never close."""
+    """Build the request body that uploads a file from `offset`; tags stay unclosed."""
     head = (
         f"<data_server_request>\n<file_upload>\n<file_info>\n{info}\n</file_info>\n"
         f"<nbytes>{len(data)}</nbytes>\n<md5_cksum>{checksum(data)}</md5_cksum>\n"
@@ -98,13 +98,13 @@ def upload_of(info: str, data: bytes, offset: int = 0) -> bytes:
 
 
 class BoincCodec(HttpCodec):
-    """Plain HTTP; captures tell wires apart by the class of their codec."""
+    """Plain HTTP; a subclass because captures identify a protocol by codec class."""
 
 
 class UploadFraming(HttpFraming):
-    """HTTP's framing, which also hands over what has come of an unfinished upload.
+    """HTTP framing that also delivers the received part of an incomplete upload.
 
-    Without that a stream that breaks would leave nothing to resume.
+    Otherwise a broken connection would leave nothing to resume from.
     """
 
     _next_bytes = RESUMED_BYTES
@@ -116,6 +116,6 @@ class UploadFraming(HttpFraming):
         if found := super().split(buffer):
             self._next_bytes = RESUMED_BYTES
         if len(buffer) >= self._next_bytes and buffer.startswith(b"POST /upload "):
-            self._next_bytes = len(buffer) * 5 // 4  # all parts together stay linear
+            self._next_bytes = len(buffer) * 5 // 4  # keeps the total size linear
             found.append(PART.encode() + buffer.removeprefix(b"POST"))
         return found

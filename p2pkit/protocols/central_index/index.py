@@ -24,13 +24,13 @@ SILENT, LEFT = "silent", "left"
 
 
 class Index:
-    """What one node does for its peers while it is the index."""
+    """The server role: registers peers and their files, and answers searches."""
 
     def __init__(self, ctx: StreamContext, config: CentralIndexConfig) -> None:
         self.ctx, self.config = ctx, config
         self.catalog = Catalog(config.max_peers, config.max_files)
         self.expired = 0
-        self._heard_s: dict[Address, float] = {}  # of each stream, when it last spoke
+        self._heard_s: dict[Address, float] = {}  # last activity per stream
         self._timer: Timer | None = None
 
     def start(self) -> None:
@@ -43,7 +43,7 @@ class Index:
             self._timer = None
 
     def on_connected(self, stream: Address) -> None:
-        """Note a stream; who says nothing on it is let go as who logged in is."""
+        """Track a new stream, so that it times out even if it never logs in."""
         self._heard_s[stream] = self.ctx.now()
 
     def on_closed(self, stream: Address) -> None:
@@ -54,9 +54,9 @@ class Index:
             self._heard_s[stream] = self.ctx.now()
 
     def receive(self, stream: Address, message: Any) -> None:
-        """Handle one message of a peer.
+        """Handle one message from a peer.
 
-        Raises `RemoteProtocolError` if a peer may not say that.
+        Raises `RemoteProtocolError` if a peer may not send this message.
         """
         match message:
             case m.Login():
@@ -68,16 +68,16 @@ class Index:
             case m.Find():
                 self.on_find(stream, message)
             case m.Ping():
-                pass  # it was heard, and that is all it says
+                pass  # its arrival has already reset the idle time
             case _:
                 raise RemoteProtocolError("out of turn")
 
     def on_login(self, stream: Address, login: m.Login) -> None:
-        """List a peer; its host is the stream's, whatever it says."""
+        """Register a peer under its stream's host and the port that it gives."""
         address = stream[0], login.port
         for other, entry in list(self.catalog.peers.items()):
             if entry.address == address and other != stream:
-                self._close(other, LEFT)  # it has started again
+                self._close(other, LEFT)  # the peer has restarted
         if self.catalog.is_full and stream not in self.catalog.peers:
             self.ctx.send(stream, m.Refusal("The index is full: try another."))
             self._close(stream, LEFT)
@@ -89,9 +89,9 @@ class Index:
         self.ctx.send(stream, m.Welcome())
 
     def on_find(self, stream: Address, find: m.Find) -> None:
-        """Answer a question.
+        """Answer a search request.
 
-        Raises `RemoteProtocolError` if the peer is not listed.
+        Raises `RemoteProtocolError` if the peer is not logged in.
         """
         if stream not in self.catalog.peers:
             raise RemoteProtocolError("not logged in")
@@ -100,7 +100,7 @@ class Index:
         self.ctx.send(stream, m.FoundAll())
 
     def _on_look(self) -> None:
-        """Ask who was silent for a sign of life, and let go who was for longer."""
+        """Ping idle peers and disconnect those that have timed out."""
         wait_s = self.config.keep_alive_s
         self._timer = self.ctx.after(wait_s, self._on_look)
         for stream, heard_s in list(self._heard_s.items()):
@@ -123,7 +123,7 @@ class Index:
 
 
 class Entry:
-    """One peer that is listed, and its files by name, with their sizes in bytes."""
+    """A registered peer and its files, as a map from name to size in bytes."""
 
     def __init__(self, nick: str, address: Address, link_kbit: int) -> None:
         self.nick, self.address, self.link_kbit = nick, address, link_kbit
@@ -131,15 +131,15 @@ class Entry:
 
 
 class Catalog:
-    """The peers of one index, by the stream that each holds.
+    """The registered peers of an index, keyed by stream, and their files.
 
-    `max_peers`, `max_files`: peers, and files of each, at most.
+    It holds at most `max_peers` peers and `max_files` files per peer.
     """
 
     def __init__(self, max_peers: int, max_files: int) -> None:
         self.max_peers, self.max_files = max_peers, max_files
         self.peers: dict[Address, Entry] = {}
-        self._owners: dict[str, dict[Address, None]] = {}  # of each name, by stream
+        self._owners: dict[str, dict[Address, None]] = {}  # streams by file name
         self._names: dict[str, dict[str, None]] = {}  # by word
 
     @property
@@ -148,14 +148,14 @@ class Catalog:
 
     @property
     def files(self) -> int:
-        """How many copies are listed."""
+        """The number of listed files, counting each peer's copy."""
         return sum(len(entry.files) for entry in self.peers.values())
 
     def list_file(self, stream: Address, name: str, size_bytes: int) -> None:
-        """List a file of a peer.
+        """Add a peer's file to the catalog.
 
-        Raises `RemoteProtocolError` if the peer is not listed, has too many files, or
-        the name has no word.
+        Raises `RemoteProtocolError` if the peer is not logged in or has too many files,
+        or the name contains no word.
         """
         entry, found = self._entry(stream), words(name)
         if not found or len(name.encode()) > MAX_NAME_BYTES:
@@ -168,9 +168,9 @@ class Catalog:
             self._names.setdefault(word, {})[name] = None
 
     def drop_file(self, stream: Address, name: str) -> None:
-        """List a file of a peer no more.
+        """Remove a peer's file from the catalog.
 
-        Raises `RemoteProtocolError` if the peer is not listed.
+        Raises `RemoteProtocolError` if the peer is not logged in.
         """
         if self._entry(stream).files.pop(name, None) is None:
             return
@@ -184,7 +184,7 @@ class Catalog:
                 del self._names[word]
 
     def drop_peer(self, stream: Address) -> Entry | None:
-        """Take a peer and its files off the list; return what it was."""
+        """Remove a peer and its files; return its former entry, if any."""
         entry = self.peers.get(stream)
         if entry is not None:
             gone = Entry(entry.nick, entry.address, entry.link_kbit)
@@ -196,7 +196,7 @@ class Catalog:
         return None
 
     def find(self, text: str, most: int) -> Iterator[m.Found]:
-        """Yield up to `most` copies of files whose names have all words of `text`."""
+        """Yield up to `most` files whose names contain all words of `text`."""
         sets = [self._names.get(word, {}) for word in sorted(words(text))]
         if not sets:
             return

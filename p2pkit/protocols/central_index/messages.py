@@ -1,12 +1,13 @@
 """The messages between peers and their index, and their wire format.
 
-Each has length and kind, two bytes each, little-endian, and a line of text. In a line
-texts stand in quotes and numbers do not; the address of a host is the number that its
-four bytes make, the first one lowest.
-Source: the OpenNap project's description of Napster's protocol (drscholl, 2000). The
-numbers and the order of fields are Napster's; left out are passwords, chat, bit rates
-and checksums. `Redirect`, `Get` and `Piece` are our own: Napster had another server for
-the first, and another stream without frames for files.
+A message is a length and a type, two little-endian bytes each, and a line of text.
+Strings are quoted and numbers are not; an IPv4 address is written as the integer value
+of its four bytes, little-endian.
+
+Source: the OpenNap project's description of Napster's protocol (drscholl, 2000). Type
+numbers and field order are Napster's; passwords, chat, bit rates and checksums are
+omitted. `Redirect`, `Get` and `Piece` are our additions: Napster used a separate server
+for redirection, and a separate unframed stream for files.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from msgspec import Meta
 
 from p2pkit.core import Address, Event, Message, RemoteProtocolError, Settings
 
-# Settings of an index and its peers, and what they report to whoever watches.
+# Settings of an index and its peers, and the events that they emit.
 
 Seconds = Annotated[float, Meta(gt=0)]
 
@@ -61,14 +62,14 @@ class CentralIndexConfig(Settings, frozen=True, kw_only=True):
 
 
 class Registered(Event, frozen=True):
-    """An index has listed a peer; with it there are `peers`."""
+    """The index registered a peer; `peers` is the new total."""
 
     peer: Address
     peers: int
 
 
 class Expired(Event, frozen=True):
-    """An index has taken a peer and its `files` files off the list, and why."""
+    """The index removed a peer and its `files` files, for the given `reason`."""
 
     peer: Address
     files: int
@@ -76,19 +77,19 @@ class Expired(Event, frozen=True):
 
 
 class IndexGone(Event, frozen=True):
-    """A peer has lost its index."""
+    """A peer lost the connection to its index."""
 
     index: Address
 
 
 class Refusal(Message, frozen=True, gc=False):
-    """No, and why."""
+    """A rejection of a request, with the reason."""
 
     reason: str
 
 
 class Login(Message, frozen=True, gc=False):
-    """A peer wants to be listed; it listens at `port` of the host it comes from."""
+    """A registration request; the peer listens on `port` of the connecting host."""
 
     nick: str
     port: int
@@ -96,37 +97,37 @@ class Login(Message, frozen=True, gc=False):
 
 
 class Welcome(Message, frozen=True, gc=False):
-    """It is listed."""
+    """The acknowledgment of a successful login."""
 
 
 class Redirect(Message, frozen=True, gc=False):
-    """We are no index; there is one at `address`."""
+    """A reply from a node that is not an index, giving the index's `address`."""
 
     address: Address
 
 
 class Offer(Message, frozen=True, gc=False):
-    """The peer has a file."""
+    """An announcement that the peer shares a file."""
 
     name: str
     size_bytes: int
 
 
 class Withdraw(Message, frozen=True, gc=False):
-    """It has it no more."""
+    """An announcement that the peer no longer shares a file."""
 
     name: str
 
 
 class Find(Message, frozen=True, gc=False):
-    """A question: who has files whose names have all these words."""
+    """A search request for files whose names contain all words of `text`."""
 
     text: str
     most: int
 
 
 class Found(Message, frozen=True, gc=False):
-    """One file of one peer, in answer to the oldest open `Find` of this stream."""
+    """One search result, for the oldest pending `Find` on this stream."""
 
     name: str
     size_bytes: int
@@ -136,15 +137,15 @@ class Found(Message, frozen=True, gc=False):
 
 
 class FoundAll(Message, frozen=True, gc=False):
-    """That was all."""
+    """The end of the results of a `Find`."""
 
 
 class Ping(Message, frozen=True, gc=False):
-    """A sign of life; a peer answers with the same."""
+    """A keep-alive probe; a peer echoes it."""
 
 
 class Get(Message, frozen=True, gc=False):
-    """From peer to peer: send the file of this name."""
+    """A request from one peer to another for the named file."""
 
     name: str
 
@@ -156,7 +157,7 @@ class Piece(Message, frozen=True, gc=False):
 
 
 PIECE_BYTES = 32_768
-"""Bytes of a file in one message."""
+"""Maximum bytes of file data per message."""
 
 MAX_BODY_BYTES = 0xFFFF
 
@@ -164,7 +165,7 @@ _FIELD = re.compile(r'"([^"]*)"|(\S+)')
 
 
 class NapsterCodec:
-    """Turns messages into kind and body, and back."""
+    """The codec between messages and their type number and body."""
 
     max_bytes = 2 + MAX_BODY_BYTES
 
@@ -173,10 +174,10 @@ class NapsterCodec:
         return struct.pack("<H", kind) + write(message)
 
     def decode(self, data: bytes) -> Message:
-        """Return the message in `data`.
+        """Decode one message.
 
-        Raises `RemoteProtocolError` if its kind is unknown, or its fields are too few
-        or of another type.
+        Raises `RemoteProtocolError` if its type is unknown, or a field is missing or
+        malformed.
         """
         kind = int.from_bytes(data[:2], "little")
         if len(data) < 2 or kind not in READERS:
@@ -188,18 +189,18 @@ class NapsterCodec:
 
 
 class NapsterFraming:
-    """Each message follows the length of its body, two bytes, little-endian."""
+    """Framing that prefixes each message with its body length (2 bytes, LE)."""
 
     def start(self) -> Self:
-        """Return this framing: every stream is cut alike."""
+        """Return this framing, which keeps no per-stream state."""
         return self
 
     def wrap(self, payload: bytes) -> bytes:
-        """Return length, kind and body; `payload` begins with the kind."""
+        """Prefix `payload`, the type and body, with the length of the body."""
         return struct.pack("<H", len(payload) - 2) + payload
 
     def split(self, buffer: bytearray) -> list[bytes]:
-        """Take the complete messages off the front of `buffer`."""
+        """Remove and return the complete messages at the front of `buffer`."""
         found, start = [], 0
         while len(buffer) - start >= 4:
             end = start + 4 + int.from_bytes(buffer[start : start + 2], "little")
@@ -223,7 +224,7 @@ def fields(body: bytes) -> list[str]:
 
 
 def line(*values: str | int) -> bytes:
-    """Return the line of some fields; texts are quoted, quotes in them are dropped."""
+    """Join fields into a line, quoting strings and removing quotes inside them."""
     shown = (
         f'"{one.replace(chr(34), "")}"' if isinstance(one, str) else str(one)
         for one in values
@@ -301,7 +302,7 @@ KINDS: tuple[Kind, ...] = (
     (Get, 20_002, lambda o: line(o.name), lambda b: Get(fields(b)[0])),
     (Piece, 20_003, lambda o: o.data, Piece),
 )  # fmt: skip
-"""Class, number, writer and reader of each message."""
+"""The class, type number, encoder and decoder of each message."""
 
 WRITERS = {kind: (number, write) for kind, number, write, _ in KINDS}
 

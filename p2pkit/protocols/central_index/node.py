@@ -1,13 +1,14 @@
 """Central index: one node lists all files, and every search goes to it.
 
-What it shows: the fastest search there is, and its price. Two messages find whatever
-exists anywhere; one node does all the work, and without it nothing is found, though
-every file is still there.
+What it shows: the fastest possible search, and its cost. Two messages find any file in
+the network, but one node does all the work, and if it fails every search fails,
+although the files are still available.
 
-A node has streams of three kinds: the one to its index, those to peers it fetches from,
-and those that others have opened, which an index reads as peers of its own.
-Source: Napster, as the OpenNap project describes it (drscholl, 2000); what is left out
-is told in ``messages.py``. Read next: ``index.py``, ``peer.py``.
+A node has three kinds of stream: the one to its index, those to peers it downloads
+from, and incoming ones, which an index treats as its clients.
+
+Source: Napster, as the OpenNap project describes it (drscholl, 2000); ``messages.py``
+lists what is omitted. Read next: ``index.py``, ``peer.py``.
 """
 
 from __future__ import annotations
@@ -56,7 +57,7 @@ class CentralIndex(Protocol):
     codec: ClassVar[NapsterCodec] = NapsterCodec()
     framing: ClassVar[NapsterFraming] = NapsterFraming()
     carrier: ClassVar[str] = "stream"
-    topology = None  # it finds the others by itself
+    topology = None  # it discovers peers itself
     ctx: StreamContext
     Config: ClassVar[type[CentralIndexConfig]] = CentralIndexConfig
     id_bits: ClassVar[int] = 8 * ID_BYTES
@@ -66,7 +67,7 @@ class CentralIndex(Protocol):
     ) -> None:
         self.ctx, self.config = ctx, self.Config.of(config)
         self.shelf = Shelf()
-        # Streams that have not said what they want, and when they are closed.
+        # Incoming streams at a peer, each with the timer that closes it.
         self.guests: dict[Address, Timer] = {}
         self.index: Index | None = None
         self.searching = Searching(ctx, self.config)
@@ -81,7 +82,7 @@ class CentralIndex(Protocol):
         return int.from_bytes(digest[:ID_BYTES], "big")
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
-        """Be the index, or log in with one; see the setting `role`."""
+        """Become the index or log in to one, depending on the setting `role`."""
         others = [one for one in contacts if one != self.ctx.me.address]
         if self.config.role == "peer" or (self.config.role == "auto" and others):
             if self.index is None:
@@ -117,7 +118,7 @@ class CentralIndex(Protocol):
     def search(self, text: str, want: int = 100) -> Operation[list[Source]]:
         """Search for files whose names have all these words; at most `want` hits.
 
-        At the index itself it costs nothing.
+        On the index itself, this sends no messages.
         """
         want = min(want, self.config.max_hits)
         if self.index is not None:
@@ -132,7 +133,7 @@ class CentralIndex(Protocol):
         return self.searching.ask(index, number, text, want)
 
     def fetch(self, source: Source) -> Operation[bytes]:
-        """Get a file straight from a peer that has it."""
+        """Download a file directly from a peer that has it."""
         name, size_bytes, nick, (host, port) = source
         return self.downloads.fetch(Source(name, size_bytes, nick, (host, port)))
 
@@ -143,7 +144,7 @@ class CentralIndex(Protocol):
             yield Edge(kind, Contact(number, address))
 
     def inspect(self) -> dict[str, Any]:
-        """Return the role, the files, and what an index has listed."""
+        """Return the role, and a peer's files or an index's counters."""
         if self.index is None:
             index = self.membership.index
             where = format_address(index) if index else None
@@ -152,7 +153,7 @@ class CentralIndex(Protocol):
         listed = {"peers": len(catalog.peers), "copies": catalog.files}
         return {"role": "index", **listed, "expired": self.index.expired}
 
-    # --- What drivers call, and who in the node does it.
+    # --- Driver callbacks, dispatched to the node's components.
 
     def on_connected(self, stream: Address) -> None:
         """Handle a new incoming or outgoing connection."""
@@ -162,7 +163,7 @@ class CentralIndex(Protocol):
             self.membership.on_connected(stream)
         elif self.index is not None:
             self.index.on_connected(stream)
-        else:  # whoever wants a file, or a way to the index, is soon done
+        else:  # a download or a redirect is brief, so close the stream soon
             limit_s = 2 * self.config.search_s
             close = partial(self.ctx.close, stream)
             self.guests[stream] = self.ctx.after(limit_s, close)
@@ -184,7 +185,7 @@ class CentralIndex(Protocol):
         Raises
         ------
         RemoteProtocolError
-            If the peer may not say that here.
+            If the message is not allowed on this stream.
         """
         if self.index is not None:
             self.index.hear(stream)
@@ -203,7 +204,7 @@ class CentralIndex(Protocol):
                 raise RemoteProtocolError("out of turn")
 
     def _streams(self) -> Iterator[tuple[str, Address]]:
-        """Yield the role and the address of everybody that is linked to this node."""
+        """Yield the role and address of the connected index or registered peers."""
         if self.membership.index is not None:
             yield "index", self.membership.index
         if self.index is not None:
@@ -249,7 +250,7 @@ class CentralIndex(Protocol):
                 raise RemoteProtocolError("out of turn")
 
     def _send_on(self, stream: Address) -> None:
-        """Tell who took us for an index where there is one."""
+        """Redirect a peer that mistook this node for the index."""
         index = self.membership.index
         no = m.Refusal("This is a peer, and its index is gone.")
         self.ctx.send(stream, no if index is None else m.Redirect(index))
