@@ -1,4 +1,4 @@
-"""``python -m p2pkit.cli``: the command where its script is not on the path."""
+"""Entry point for ``python -m p2pkit.cli``, for when `p2pkit` is not on the PATH."""
 
 from p2pkit.cli.app import main
 

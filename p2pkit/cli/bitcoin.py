@@ -1,4 +1,4 @@
-"""`p2pkit node bitcoin`: a node on regtest that mines if it is told to."""
+"""`p2pkit node bitcoin`: a regtest node with optional mining."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def prepare(plan: NodePlan, *, mine: float | None = None) -> Service:
-    """Return what starts the miner, and tells where the node is paid."""
+    """Return a service that starts the miner and reports its wallet address."""
     mean_s = plan.config.mine_s if mine is None else mine
     require_pace(mean_s)
 

@@ -1,4 +1,4 @@
-"""`p2pkit node boinc`: a project for the jobs of a file, or one volunteer."""
+"""`p2pkit node boinc`: run a project server for a job file, or a volunteer."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 
 class Jobs(NamedTuple):
-    """A batch, named after its content: the same file is the same batch again."""
+    """A batch of jobs, named by content hash so that one file is always one batch."""
 
     name: str
     program: bytes
@@ -38,7 +38,7 @@ class Jobs(NamedTuple):
 def prepare(
     plan: NodePlan, *, jobs: Path | None = None, state: Path | None = None
 ) -> Service:
-    """Return the service of a project, or with ``--bootstrap`` that of a volunteer."""
+    """Return the project service, or the volunteer service with ``--bootstrap``."""
     if plan.bootstrap and (jobs or state):
         reason = "--bootstrap makes a volunteer, which takes no --jobs or --state"
         raise LocalProtocolError(reason)
@@ -75,7 +75,7 @@ def prepare(
 
 
 def read_jobs(path: Path) -> Jobs:
-    """Read a file that defines ``job``, or one function only, and ``inputs``."""
+    """Read a file that defines ``inputs`` and ``job`` (or a single function)."""
     data = path.read_bytes()
     module = sys.modules["boinc_jobs"] = ModuleType("boinc_jobs")
     module.__file__, names = str(path), vars(module)
@@ -100,13 +100,13 @@ def read_jobs(path: Path) -> Jobs:
         reason = f"{path} must define a function `job(x)` and a list `inputs` for it"
         raise LocalProtocolError(reason)
     files = boinc.encoded(inputs)
-    # Sorted, for the inputs may be a set, whose order differs from run to run.
+    # Sorted, because the inputs may be a set, whose order differs between runs.
     digest = sha256(b"\0".join([source.encode(), *sorted(files)])).hexdigest()
     return Jobs(f"jobs{digest[:8]}", boinc.program_of_source(source, found[0]), files)
 
 
 def _report_results(node: NetNode, folder: Path, current: str) -> None:
-    """Print each result after its event, and write those of a batch that has ended."""
+    """Print each result after its event, and write a file per finished batch."""
     db, pass_on = node.protocol.project.db, node.network.on_record
     assert pass_on is not None
     written: set[str] = set()
@@ -152,7 +152,7 @@ def _line(unit: Unit) -> dict[str, Any]:
 
 
 def _shown(data: bytes) -> Any:
-    """Return a value as plain JSON has it; if it cannot, the text that was sent."""
+    """Decode a value to plain JSON data, falling back to the raw text."""
     try:
         text = json.dumps(values.loads(data), default=lambda x: x.tolist())
         return json.loads(text, parse_constant=str)  # JSON has no Infinity or NaN

@@ -1,4 +1,4 @@
-"""`p2pkit capture`: packets of a cluster, or of what runs already, into a file."""
+"""`p2pkit capture`: record packets of a new cluster or of running programs."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from p2pkit.protocols.registry import find
 
 LIMIT_BYTES = 1 << 30
 OF_CLUSTERS = ("nodes", "processes", "network", "seed", "strict")
-"""Options that say nothing of what runs already."""
+"""Options that apply only to a new cluster, not to running programs."""
 
 
 @dataclass(frozen=True)
 class ClusterPlan:
-    """What the options say about a cluster to capture, see `p2pkit capture --help`."""
+    """The options for the cluster to capture; see `p2pkit capture --help`."""
 
     protocol: str
     nodes: int
@@ -42,9 +42,9 @@ def capture_cluster(
     seconds: float | None,
     out: Path | None,
 ) -> None:
-    """Capture a cluster that is made for it: nodes that join, and what one is asked.
+    """Start a cluster and capture its nodes joining, and an optional method call.
 
-    It ends after `seconds`; without them after the verb, or at Ctrl-C.
+    Stops after `seconds` if given; otherwise after the call, or on Ctrl-C.
     """
     from p2pkit.cluster import Cluster
     from p2pkit.observe.capture.packets import require_place
@@ -53,8 +53,8 @@ def capture_cluster(
     args = [] if verb is None else arguments(verb_named(name, kind, verb), texts)
     path = out or Path(f"{name}.pcapng")
     require_place(path, overwrite=plan.overwrite)  # before all nodes are started
-    # Some are there before, so that one can see the others join; not where the graph
-    # is given, which does not grow.
+    # Start some nodes first, so that the capture shows the others joining. A fixed
+    # topology cannot grow, so all of its nodes start first.
     grows = getattr(kind, "topology", None) is None
     processes = min(plan.processes, plan.nodes)
     first = processes if grows else plan.nodes
@@ -86,10 +86,10 @@ def capture_running(
     *,
     overwrite: bool,
 ) -> None:
-    """Capture what goes from and to ports of this machine's loopback.
+    """Capture the traffic to and from the given ports on the loopback interface.
 
-    Raises `LocalProtocolError` if another source is asked for than the ring: only
-    clusters have others.
+    Raises `LocalProtocolError` for any source but the packet ring: the other sources
+    require a cluster.
     """
     from p2pkit.observe.capture.live import capture_ports
 
@@ -109,7 +109,7 @@ def capture_running(
 
 
 def require_one(protocol: str | None, ports: Sequence[int]) -> None:
-    """Raise `LocalProtocolError` unless it is said what to capture, and only once."""
+    """Raise `LocalProtocolError` unless either a protocol or ports are given."""
     if (protocol is None) == (not ports):
         reason = (
             "name a protocol, such as p2pkit capture kademlia, or the ports of what "
@@ -119,7 +119,7 @@ def require_one(protocol: str | None, ports: Sequence[int]) -> None:
 
 
 def refuse_with_ports(options: Sequence[str]) -> None:
-    """Raise `LocalProtocolError` if options of clusters are given with ports."""
+    """Raise `LocalProtocolError` if cluster options are combined with ports."""
     if options:
         said = " and ".join(f"--{one}" for one in options)
         reason = (
@@ -130,7 +130,7 @@ def refuse_with_ports(options: Sequence[str]) -> None:
 
 
 def _wait(seconds: float | None) -> None:
-    """Wait so long, or until a signal comes: that is the usual end."""
+    """Wait for `seconds` or until a signal arrives, which is the usual case."""
     ended = threading.Event()
     before = signal.signal(signal.SIGTERM, lambda *_: ended.set())
     try:

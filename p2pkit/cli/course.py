@@ -53,7 +53,7 @@ def settings_of(path: Path | None, **options: Any) -> Settings:
 
 
 class Class:
-    """The labs and students that some settings name, read and validated."""
+    """The labs and students listed in the course settings, loaded and validated."""
 
     def __init__(self, settings: Settings) -> None:
         from p2pkit.classroom.lab_files import Course
@@ -82,7 +82,7 @@ class Class:
     def collect(
         self, paths: Sequence[Path], unpack_into: Path, only: Sequence[str] = ()
     ) -> tuple[list[Work], Collection]:
-        """Return the work in some downloads, and the collection with its remarks."""
+        """Return the submissions in the downloads, and the collection's remarks."""
         from p2pkit.classroom.grading.submissions import Collection, Register, names_in
 
         settings = self.settings
@@ -98,7 +98,7 @@ class Class:
 
 
 def line_of(remark: Remark) -> str:
-    """Return a remark as one line that is safe to print, whatever it names."""
+    """Format a remark as a single line without control characters."""
     return printable(f"{os.fspath(remark.path)}: {remark.sentence}")
 
 

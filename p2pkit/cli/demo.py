@@ -23,16 +23,16 @@ from p2pkit.view import LiveView, watch
 from p2pkit.view.live import has_screen
 
 EXAMPLES = ("put", "film", "publish", "refresh", "broadcast", "list_members", "sample")
-"""What a guest may try: the first of these verbs that a protocol has."""
+"""Methods to suggest to a guest node; the first that the protocol has is used."""
 
 TELLING = frozenset({"put", "film", "publish", "broadcast"})
-"""Of these, what is heard by others only while the guest stays."""
+"""The example methods whose effect spreads only while the guest stays online."""
 
 SIGNAL_CHECK_S = 0.2
 """Maximum seconds between a signal and the end of the demo's wait."""
 
 STAY_S = 3
-"""Seconds in which a guest's news is on its way: some rounds of any protocol here."""
+"""Time a guest stays for its update to spread: a few rounds of any protocol here."""
 
 
 def run_demo(
@@ -76,9 +76,9 @@ def _wait(ended: threading.Event, seconds: float | None) -> None:
 
 
 class Scenes:
-    """A page, and the scene that it shows: one at a time, chosen in its menu.
+    """The demo page and its current scene, which the page's menu can switch.
 
-    `counts` are `Director.counts`, added up over the scenes that have ended.
+    `counts` are `Director.counts`, summed over the scenes that have ended.
     """
 
     def __init__(
@@ -115,7 +115,7 @@ class Scenes:
             self._end(view.cluster)
 
     def _switch(self, name: str, virtual: bool) -> None:
-        """Replace the scene; if the new one cannot start, the old one goes on."""
+        """Replace the scene; if the new one fails to start, keep the old one."""
         with self._lock:
             if (view := self._view) is None:
                 return
@@ -147,7 +147,7 @@ def _announce(cluster: Cluster, name: str, typed: str, url: str | None) -> None:
     run = cluster.run
     where = "virtual time" if run.is_virtual else _many(run.homes, "process")
     say(f"{_many(len(cluster), f'{name} node')} in {where}: {url}")
-    if not run.is_virtual and name not in SCENES:  # an attack shuts guests out
+    if not run.is_virtual and name not in SCENES:  # an attack scene blocks guests
         protocol = typed if ".py" in typed else name
         options = director(cluster).description.scene.options_for(len(cluster))
         first, *others = cluster.addresses
@@ -178,7 +178,7 @@ def invitation(
 
 
 def example_of(kind: type[Any]) -> list[str]:
-    """Return a verb of a protocol with arguments, and how long to stay, as typed."""
+    """Return CLI arguments for an example call, with ``--stay`` if it needs time."""
     verb = next((one for one in EXAMPLES if hasattr(kind, one)), "neighbors")
     method = getattr(kind, verb)
     parameters = list(inspect.signature(method).parameters.values())[1:]  # not self

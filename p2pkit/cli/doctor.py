@@ -1,4 +1,4 @@
-"""`p2pkit doctor`: what works on this machine, and what to do about the rest."""
+"""`p2pkit doctor`: check which features work on this machine and suggest fixes."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ WORDS = {"ok": "yes", "limited": "limited", "missing": "no"}
 
 
 class Finding(NamedTuple):
-    """One thing examined.
+    """The result of one check.
 
-    `state` is ``ok``, ``limited`` (works, with less) or ``missing``; `advice` is
-    empty where there is nothing to do.
+    `state` is ``ok``, ``limited`` (works with restrictions) or ``missing``; `advice` is
+    empty if no action is needed.
     """
 
     name: str
@@ -37,7 +37,7 @@ def python() -> Probed:
 
 
 def addresses() -> Probed:
-    """Check whether nodes may each have a loopback address of their own."""
+    """Check whether each node can bind a separate loopback address."""
     try:
         _bind("127.0.0.1")
     except OSError as error:
@@ -79,9 +79,9 @@ def open_files() -> Probed:
 
 
 def private_network() -> Probed:
-    """Check whether a cluster can have a network of its own without root.
+    """Check whether a cluster can create a network namespace without root.
 
-    A child goes in, sets it up, and opens the sockets that it is for.
+    A child process enters one, configures it, and opens the required sockets.
     """
     from p2pkit.cluster.processes.private import why_no_private_network
 
@@ -141,14 +141,14 @@ def browser() -> Probed:
 
 
 def tshark() -> Probed:
-    """Check whether tshark is here to name packets."""
+    """Check whether tshark is installed, for dissecting packets."""
     if path := shutil.which("tshark"):
         return "ok", path, ""
     return "limited", "none", "Optional: install the package tshark or wireshark."
 
 
 def package(name: str, extra: str, purpose: str) -> Probed:
-    """Check whether an optional package is installed, and which extra brings it."""
+    """Check whether an optional package is installed; if not, name its extra."""
     if find_spec(name) is None:
         advice = f"For {purpose}: {install_line(extra)}"
         return "missing", "not installed", advice
@@ -180,7 +180,7 @@ CHECKS: dict[str, Callable[[], tuple[str, str, str]]] = {
 
 
 def run_doctor(*, as_json: bool) -> None:
-    """Examine everything and print it; status 1 if p2pkit cannot run here at all."""
+    """Run all checks and print them; exit with 1 if p2pkit cannot run at all."""
     findings = [Finding(name, *check()) for name, check in CHECKS.items()]
     if as_json:
         say(json.dumps([one._asdict() for one in findings]))
@@ -206,15 +206,15 @@ def _print_table(findings: list[Finding]) -> None:
     Console(file=sys.stdout).print(table)
 
 
-# Probes: small experiments that show what this machine allows.
+# Probes: small experiments that test what this machine supports.
 #
-# Each returns a state (``ok``, ``limited`` or ``missing``), what was found, and what to
-# do about it. None of them changes anything or leaves anything behind.
+# Each returns a state (``ok``, ``limited`` or ``missing``), a finding, and advice. None
+# has lasting side effects.
 
 Probed = tuple[str, str, str]
 
 WANTED_BUFFER_BYTES = 1 << 20
-"""Receive buffer a node asks for."""
+"""The receive buffer size that a node requests."""
 
 WANTED_FILES = 4096
 """Open files for a thousand nodes in a process, each with a socket, and a margin."""

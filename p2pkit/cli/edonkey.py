@@ -40,7 +40,7 @@ from p2pkit.services.edonkey import downloading, files_in, has_content, hash_fil
 
 
 def prepare(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
-    """Hash the files to share; return what offers them and prints a link for each."""
+    """Hash the files; return a service that shares them and prints their links."""
     if share and not plan.bootstrap and plan.config.role != "peer":
         reason = (
             "sharing needs a server: start `p2pkit node ed2k-server` and add "

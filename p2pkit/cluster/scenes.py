@@ -1,4 +1,4 @@
-"""Starts the cluster of a protocol's scene, as ``p2pkit demo`` shows it."""
+"""Start the cluster for a protocol's demo scene, as ``p2pkit demo`` does."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from p2pkit.faults import Constant
 from p2pkit.protocols.registry import describe, find, load
 
 SCENES = {"eclipse": "p2pkit.attacks.scene:EclipseScene"}
-"""Scenes that are not named after a protocol, and the class of their honest nodes."""
+"""Scenes not named after a protocol, mapped to the class of their honest nodes."""
 
 
 def find_scene(name: str) -> tuple[str, type[Any]]:
-    """Return the proper name and the class for one of `SCENES`, or for a protocol."""
+    """Return the canonical name and the class for one of `SCENES` or a protocol."""
     if (plain := name.lower()) in SCENES:
         return plain, load(SCENES[plain], f"the scene {plain!r}")
     return find(name)

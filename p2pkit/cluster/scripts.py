@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from p2pkit.cluster.run import Run
 
 CALL_TIMEOUT_S = 120.0
-"""Maximum seconds of the run that a script waits for one call."""
+"""Maximum time that a script waits for one call, in seconds on the run's clock."""
 
 
 class _Distances(Link, frozen=True, kw_only=True):
@@ -66,10 +66,10 @@ class Running:
         self._run, self._stage, self._script, self._on_end = run, stage, script, on_end
         self._options = options
         self._timer: Any = None
-        self._step = 0  # what an earlier step set up must not resume the script
+        self._step = 0  # callbacks from an earlier step must not resume the script
 
     def resume(self, result: Callable[[], Any] = lambda: None) -> None:
-        """Run the script until it waits again; it receives what `result` returns."""
+        """Run the script until it next waits, sending it the value of `result`."""
         self._step += 1
         if self._timer is not None:
             self._timer.cancel()

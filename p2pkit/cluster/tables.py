@@ -1,4 +1,4 @@
-"""The tables of the node panel: read in a node's process, then given node names."""
+"""Tables for the node panel: read in the node's process, then labeled with names."""
 
 from __future__ import annotations
 

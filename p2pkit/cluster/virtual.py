@@ -1,4 +1,4 @@
-"""The virtual carrier: every node in one simulation, in the process that asks."""
+"""The virtual carrier: all nodes run in one simulation in the calling process."""
 
 from __future__ import annotations
 
@@ -30,23 +30,23 @@ from p2pkit.sim import Simulation
 from p2pkit.sim.simulation import DEFAULT_LINK
 
 AT_ONCE = 4096
-"""Nodes that do the same at once; virtual time has no buffers that overflow."""
+"""Maximum nodes running one command concurrently; no buffers can overflow here."""
 
 STEP_S = 0.05
-"""Virtual time between two looks at a condition, and between two frames at first."""
+"""Virtual time between two polls of a condition, and the initial frame interval."""
 
 FRAMES = 40
-"""Frames of one call until they become half as frequent, and so on: motion shows in
-two seconds, and an hour has some four hundred."""
+"""Number of frames in one call after which the frame interval doubles, repeatedly:
+two seconds show motion, and an hour takes about 400 frames."""
 
 REST_S = 1.0
-"""Virtual time until nodes that did nothing are looked at again."""
+"""Virtual time between two inspections of idle nodes."""
 
 CHANGES = frozenset(
     {"add", "join", "maintain", "call", "kill", "stop", "pause", "resume", "pace"}
     | {"plan", "forge"}
 )
-"""Commands that change the run; the others only look at it."""
+"""Commands that modify the run; all others are read-only."""
 
 _NO_NETWORK = (
     "virtual time has no network for others to be in: make the cluster with "
@@ -55,10 +55,10 @@ _NO_NETWORK = (
 
 
 class VirtualCarrier:
-    """One population in virtual time; a command's time passes when it is waited for.
+    """A population in virtual time; the clock advances while a caller waits.
 
-    Several threads may use it: time moves in one at a time, and the others go in
-    between.
+    Several threads may use it: one at a time advances the clock, and periodically
+    yields to the others.
     """
 
     hosts = 1
@@ -73,8 +73,8 @@ class VirtualCarrier:
         self._ticker: NodeTimer | None = None
         self._ticks = 0
         self._rested_s = 0.0
-        # For the journal: whether it records what is done now, how many changes there
-        # were, and when the first one was that it missed.
+        # For the journal: whether the current action is recorded, the number of
+        # changes, and the time of the first unrecorded change.
         self.is_recorded, self.changes, self.unrecorded_s = True, 0, float("inf")
 
     @property
@@ -127,7 +127,7 @@ class VirtualCarrier:
         return Answer(operation, self.turns)
 
     def grow(self, hosts: int, task: Task) -> list[int]:
-        """Return the one host there is: in virtual time it has room for all."""
+        """Return the only host, which holds all nodes in virtual time."""
         return [0]
 
     def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
@@ -152,22 +152,22 @@ class VirtualCarrier:
         self._pass(STEP_S)
 
     def open_socket(self, family: int, kind: int, proto: int) -> socket.socket:
-        """Raise `ClusterError`: no socket leads into virtual time."""
+        """Raise `ClusterError`: virtual time has no real sockets."""
         raise ClusterError(_NO_NETWORK)
 
     def spawn(
         self, argv: Sequence[str], env: Mapping[str, str] | None, cwd: str
     ) -> Spawned:
-        """Raise `ClusterError`: no program lives in virtual time."""
+        """Raise `ClusterError`: external programs cannot run in virtual time."""
         raise ClusterError(_NO_NETWORK)
 
     def deliver(self, messages: int, limit_s: float) -> None:
-        """Let time pass until so many messages have arrived.
+        """Advance the clock until the given number of messages has been delivered.
 
-        Raises `RequestTimeout` if they have not after `limit_s` seconds of virtual
+        Raises `RequestTimeout` if that takes more than `limit_s` seconds of virtual
         time.
         """
-        with self.turns, self.turns:  # twice, so that nobody goes in between
+        with self.turns, self.turns:  # nested, so no other thread can interleave
             self._tick_anew()
             driver = self._simulation
             count = Countdown(messages, driver.tap)
@@ -185,7 +185,7 @@ class VirtualCarrier:
                 self._tell(rest=False)
 
     def printed(self) -> str:
-        """Return nothing: what nodes print here is seen at once."""
+        """Return an empty string: the nodes' output is not captured."""
         return ""
 
     def signal(self, host: int, name: str) -> None:
@@ -193,14 +193,14 @@ class VirtualCarrier:
         raise NotImplementedError
 
     def revive(self, host: int, task: Task) -> None:
-        """Do nothing: virtual time does not end."""
+        """Do nothing: the virtual host never exits."""
 
     def is_up(self, host: int) -> bool:
-        """Return True: virtual time does not end."""
+        """Return True: the virtual host never exits."""
         return True
 
     def close(self) -> None:
-        """Let nodes release what they own."""
+        """Close the simulation, so that nodes release their resources."""
         if hasattr(self, "_simulation"):  # not if the cluster failed before `open`
             self._simulation.close()
 
@@ -211,7 +211,7 @@ class VirtualCarrier:
             return scheduler.call_at(max(at_s, scheduler.now_s), call)
 
     def look(self, call: Callable[[], None]) -> None:
-        """Make a call after each thing that happens from now on."""
+        """Register a callback to run after every simulation event."""
         self._simulation.scheduler.look = call
 
     def _pass(self, seconds: float) -> None:
@@ -221,9 +221,9 @@ class VirtualCarrier:
             self._tell(rest=False)
 
     def _tick_anew(self) -> None:
-        """Let frames be frequent again: somebody has asked for more time."""
+        """Reset the frame interval when a caller starts to advance the clock."""
         if self._simulation.is_running:
-            # An invariant looks at nodes after each event, and so after each tick.
+            # An invariant inspects nodes after each event, and so after each tick.
             return
         self._ticks = 0
         if self._ticker is not None:
@@ -243,7 +243,7 @@ class VirtualCarrier:
             self._tick_later()
 
     def _tell(self, *, rest: bool) -> None:
-        """Tell what changed; of nodes that did nothing now and then, or if asked."""
+        """Publish state changes; include idle nodes periodically or on request."""
         if self._population.telemetry is None:
             return
         rest = rest or self.now() - self._rested_s >= REST_S
@@ -256,7 +256,7 @@ class VirtualCarrier:
         given_up = False
 
         def on_end(_: Future[Any]) -> None:
-            if not given_up:  # it would stop a run that waits for something else
+            if not given_up:  # it would stop a later, unrelated wait
                 ended.finish(None)
 
         future.add_done_callback(on_end)
@@ -268,9 +268,9 @@ class VirtualCarrier:
 
 
 class Answer(Future[Any]):
-    """What an operation comes to, as a future that has no lock of its own.
+    """A future that wraps an operation and has no internal lock.
 
-    Nobody sleeps until it is there: who waits lets virtual time pass.
+    It never blocks: a caller waits for it by advancing virtual time.
     """
 
     def __init__(self, operation: Operation[Any], turns: Turns) -> None:
@@ -286,19 +286,18 @@ class Answer(Future[Any]):
         return self._operation.error
 
     def add_done_callback(self, fn: Callable[[Future[Any]], object]) -> None:
-        with self._turns:  # it shall not end while we look
+        with self._turns:  # keeps the operation from finishing concurrently
             self._operation.then(lambda _: fn(self))
 
 
-# Turns: virtual time moves in one thread at a time, and others may go in between.
+# Turns: only one thread at a time advances virtual time.
 #
-# A cell that lets an hour pass must not keep a view's button waiting until its end. So
-# whoever moves time for long draws breath now and then, and lets those who wait go
-# first.
+# A notebook cell that simulates an hour must not block the live view's buttons until it
+# ends. So a long-running thread periodically yields the lock to waiting threads.
 
 
 class Turns:
-    """A lock that threads get in order of asking, again and again by one thread."""
+    """A reentrant lock that threads acquire in FIFO order."""
 
     def __init__(self) -> None:
         self._lock = Lock()
@@ -308,7 +307,7 @@ class Turns:
 
     def __enter__(self) -> Self:
         me = get_ident()
-        if self._owner == me:  # nobody else can have written that
+        if self._owner == me:  # only this thread can have set that value
             self._depth += 1
             return self
         with self._lock:
@@ -320,8 +319,8 @@ class Turns:
             place[1].acquire()
             self._waiting.append(place)
         try:
-            place[1].acquire()  # whoever hands the turn to us releases it
-        except BaseException:  # Ctrl-C while we wait
+            place[1].acquire()  # released by the previous owner at handoff
+        except BaseException:  # Ctrl-C while waiting
             self._give_up(place)
             raise
         return self
@@ -334,11 +333,11 @@ class Turns:
 
     @property
     def is_mine(self) -> bool:
-        """Whether the calling thread has the turn."""
+        """Whether the calling thread holds the lock."""
         return self._owner == get_ident()
 
     def breathe(self) -> None:
-        """Let whoever waits go first; nothing inside a turn inside a turn."""
+        """Yield the lock to waiting threads, unless it is held recursively."""
         if self._waiting and self._depth == 1:
             self.__exit__()
             self.__enter__()
@@ -354,16 +353,16 @@ class Turns:
         with self._lock:
             if place in self._waiting:
                 self._waiting.remove(place)
-            else:  # it became our turn just then
+            else:  # the lock was just handed to this thread
                 self._depth = 0
                 self._hand_on()
 
 
 class Countdown:
-    """Ends an operation with the last of some messages; passes all on to a tap.
+    """A tap that finishes an operation after a number of messages has arrived.
 
-    `messages`: how many are to arrive. `behind`: who listens besides. `left`: how many
-    are still to arrive. `ended`: ends when none is.
+    `messages`: the number to wait for. `behind`: the tap to forward all calls to.
+    `left`: the number remaining. `ended`: finishes when that reaches zero.
     """
 
     sends = hears = True

@@ -27,10 +27,10 @@ from p2pkit.core.driver import RECEIVE_BUFFER_BYTES
 from p2pkit.net.node import open_socket
 
 MTU = 1472
-"""Maximum size of an IP packet: what fits a UDP datagram of the private network."""
+"""Maximum IP packet size, such that it fits a UDP datagram of the private network."""
 
 BATCH = 64
-"""Packets that one node forwards before other nodes have their turn."""
+"""Maximum packets that one node forwards before yielding to other nodes."""
 
 ETH_P_IP = 0x0800  # <linux/if_ether.h>
 MAC = "02:00:00:00:00:01"
@@ -62,7 +62,7 @@ class UDP(IP, frozen=True):
 
 
 class PacketCodec:
-    """Sends an IP packet as it is, as the payload of a datagram."""
+    """A codec that sends an IP packet unchanged as the payload of a datagram."""
 
     max_bytes = MTU
 
@@ -131,7 +131,7 @@ class Interface:
         return self._socket.fileno()
 
     def entered(self) -> AbstractContextManager[None]:
-        """Have this thread open its sockets, and start its programs, in here."""
+        """Enter the namespace, for this thread's new sockets and programs."""
         return entered(f"/proc/self/fd/{self._namespace.fileno()}")
 
     def outgoing(self) -> Iterator[bytes]:
@@ -141,7 +141,7 @@ class Interface:
                 yield self._socket.recv(MTU)
 
     def deliver(self, packet: bytes) -> None:
-        """Let a packet arrive on ``eth0``; a full queue drops it, as a switch does."""
+        """Inject a packet into ``eth0``; a full queue drops it, as a switch does."""
         with suppress(BlockingIOError):
             self._socket.sendto(packet, self._eth0)
 

@@ -94,7 +94,7 @@ class Machine:
         return started
 
     def stop(self) -> Operation[None]:
-        """Send SIGTERM; the operation ends when the program has exited, or is late."""
+        """Send SIGTERM; the operation ends when the program exits or times out."""
         stopping = self._stopping = Operation[None]("stop")
         if self.program is not None:
             self.program.terminate()
@@ -138,7 +138,7 @@ class Machine:
             result = method()
         except Exception as raised:  # noqa: BLE001  # `_complete` deals with it
             error = raised
-        # As a timer, it waits while the node is paused and is void once it is dead.
+        # As a timer, it is deferred while the node is paused and dropped if it dies.
         complete = partial(self._complete, operation, result, error)
         self._loop.call_soon_threadsafe(self._ctx.after, 0.0, complete)
 
@@ -189,7 +189,7 @@ class Machine:
                 )
                 if not is_restart:
                     raise ServerFailed(reason + self._tail())
-                # Not a bug: a fault may keep it from its peers.
+                # Not a bug: an injected fault may cut it off from its peers.
                 warnings.warn(f"after its restart, {reason}", stacklevel=1)
                 started.fail(RequestTimeout(reason))
 
@@ -242,5 +242,5 @@ def words(argv: Any, wanted: str) -> list[str]:
         reason = f'{wanted} a list such as ["serf", "agent"], not {brief(argv)}'
         raise TypeError(reason)
     name, *rest = map(str, argv)
-    # The program runs in its node's folder, but "./server" is meant from here.
+    # The program runs in its node's folder, so resolve "./server" beforehand.
     return [str(Path(name).absolute()) if os.sep in name else name, *rest]

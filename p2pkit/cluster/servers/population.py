@@ -20,7 +20,7 @@ class ServerPopulation(WiredPopulation):
     def do_add(self, seats: Any) -> Any:
         """Construct nodes, in a process that is set up for their clients."""
         server: type[Server] = self.kinds[MAIN].protocol_class
-        # A client without a timeout of its own must not hold its thread forever.
+        # A client that sets no timeout must not block its thread forever.
         socket.setdefaulttimeout(server.call_timeout_s)
         for name in [one for one in os.environ if one.lower().endswith("_proxy")]:
             del os.environ[name]  # no proxy is reachable from a private network
@@ -29,7 +29,7 @@ class ServerPopulation(WiredPopulation):
     def do_call(
         self, name: str, verb: str, args: tuple[Any, ...], kwargs: dict[str, Any]
     ) -> Any:
-        """Call a client method; those that every protocol has do not block."""
+        """Call a client method in a thread, or a base `Protocol` method directly."""
         server = self._protocol(name)
         if hasattr(Protocol, verb) or not isinstance(server, Server):
             return super().do_call(name, verb, args, kwargs)

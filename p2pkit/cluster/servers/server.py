@@ -84,7 +84,7 @@ class Server(Protocol):
     def ready(self) -> bool:
         """Return whether the program accepts calls; by default, whether it listens.
 
-        It is called like a client method, again and again until it returns true.
+        It is called like a client method, repeatedly until it returns true.
         """
         return is_listening()
 
