@@ -1,7 +1,9 @@
-"""Oracles of a ring: what must hold of Chord, by brute force over all positions.
+"""Ring oracles: Chord's invariants, checked by brute force over all positions.
 
-They see every node at once and compare with the sorted ids. Each takes what has
-snapshots, as the oracles of ``check`` do, and only alive nodes count.
+They see every node at once and compare its state with the sorted ids. Like the oracles
+of ``check``, each accepts any object with snapshots and ignores nodes that are not
+alive.
+
 Source: I. Stoica et al., "Chord", ToN 2003, sections 4 to 6; P. Zave, "How to Make
 Chord Correct", 2017, for one ordered ring and appendages.
 """
@@ -22,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class Place(NamedTuple):
-    """One position: its node, and the ids that it knows."""
+    """A position on the ring: its node, id, neighbors and stored keys."""
 
     node: str
     address: Address
@@ -34,7 +36,7 @@ class Place(NamedTuple):
 
 
 class Shared(NamedTuple):
-    """What all nodes of a ring have in common."""
+    """The parameters that all nodes of a ring share."""
 
     id_bits: int
     successors: int
@@ -45,7 +47,7 @@ Rule = Callable[[Sequence[Place], int, Shared], str]
 
 
 def ring(cluster: Watched) -> Verdict:
-    """Check whether all positions make one ordered ring, none skipped."""
+    """Check that the first successors form one ordered ring of all positions."""
     return _by_place(cluster, "first successors make one ordered ring", _skips)
 
 
@@ -55,7 +57,7 @@ def symmetry(cluster: Watched) -> Verdict:
 
 
 def successor_lists(cluster: Watched) -> Verdict:
-    """Check whether each list is exactly the next r positions."""
+    """Check that each successor list holds exactly the next r positions."""
     return _by_place(cluster, "successor lists name the next ones", _wrong_list)
 
 
@@ -65,10 +67,10 @@ def fingers(cluster: Watched) -> Verdict:
 
 
 def appendages(cluster: Watched) -> Verdict:
-    """Check whether every position is on the cycle, and none hangs on to it.
+    """Check that every position is on the cycle, so that there are no appendages.
 
-    The cycle is what following first *alive* successors leads into. Its evidence has
-    `appendages`, the names of nodes beside it, and `cycles`, how many there are.
+    The cycle is found by following each position's first *alive* successor. The
+    evidence has `appendages`, the nodes off the cycle, and `cycles`, the cycle count.
     """
     places, _ = detailed(cluster.snapshot(details=True).alive)
     claim = "every position is on the ring"
@@ -83,19 +85,19 @@ def appendages(cluster: Watched) -> Verdict:
 
 
 def keys(cluster: Watched) -> Verdict:
-    """Examine whether every key that anybody holds is held by its owner."""
+    """Check that every stored key is held by its owner."""
     return replicas(cluster, 1)
 
 
 def replicas(
     cluster: Watched, count: int | None = None, among: Iterable[int] | None = None
 ) -> Verdict:
-    """Examine whether each key is held by its owner and the next nodes after it.
+    """Check that each key is held by its owner and the nodes that follow it.
 
-    `count`: how many nodes, the owner included. If not given what the nodes say, as far
-    as a successor list reaches: copies go to nobody else. Positions of one node count
-    once, so with virtual nodes a list may name fewer nodes than it is long. `among`:
-    the keys to examine; all that anybody holds if not given.
+    `count` is the number of replicas, including the owner. It defaults to the nodes'
+    own setting, limited to the nodes in a successor list, since only they get copies.
+    Positions of one node count once, so with virtual nodes a list may cover fewer nodes
+    than its length. `among` are the keys to check, by default all stored keys.
     """
     places, shared = detailed(cluster.snapshot(details=True).alive)
     held: dict[int, list[int]] = {}
@@ -124,11 +126,11 @@ def replicas(
 
 
 def load(cluster: Watched, most: float | None = None) -> Verdict:
-    """Examine whether no node owns too large a part of the ring.
+    """Check that no node owns too large a share of the ring.
 
-    `most`: the largest part as a multiple of the mean. If not given, ``ln(nodes) + 5``,
-    which hashed ids without virtual nodes exceed in less than 1 of 100 rings. Returns
-    Verdict: its evidence has `parts`, the multiple of the mean that each node owns.
+    `most` is the maximum share, as a multiple of the mean. The default is ``ln(nodes) +
+    5``, which hashed ids without virtual nodes exceed in under 1% of rings. The
+    evidence has `parts`: each node's share, as a multiple of the mean.
     """
     places, shared = detailed(cluster.snapshot(details=True).alive)
     claim = "no node owns too large a part of the ring"
@@ -146,10 +148,10 @@ def load(cluster: Watched, most: float | None = None) -> Verdict:
 
 
 def owners(cluster: Watched, keys: Iterable[int], start: int = 0) -> Verdict:
-    """Check whether lookups of keys return the position that each belongs to.
+    """Check that lookups return the position that owns each key.
 
-    `keys`: what to look up, from one alive node after the other. `start`: the place,
-    among alive nodes, of the first that asks.
+    The alive nodes take turns looking up `keys`, beginning with the one at index
+    `start` among them.
     """
     snapshot = cluster.snapshot(details=True)
     alive = [index for index, node in enumerate(snapshot.nodes) if node.is_alive]
@@ -173,9 +175,9 @@ def owners(cluster: Watched, keys: Iterable[int], start: int = 0) -> Verdict:
 
 
 def hops(finished: Finished) -> int:
-    """Return how many peers answered on the way, the owner of the key included.
+    """Return the number of peers that answered a lookup, including the key's owner.
 
-    Each was one hop; those that did not answer are no hops but time-outs.
+    Each counts as one hop; a peer that did not answer is a timeout, not a hop.
     """
     return sum(step.outcome == "answered" for step in finished.steps)
 
@@ -250,9 +252,9 @@ def _cycles(places: Sequence[Place]) -> list[list[int]]:
 def _lacking(
     places: Sequence[Place], key: int, holders: Sequence[int], most: int, reach: int
 ) -> list[str]:
-    """Return the names of those nodes that should hold a key and do not.
+    """Return the names of the nodes that should hold a key but do not.
 
-    They are the first `most` nodes that the next `reach` positions belong to.
+    Its holders should be the first `most` distinct nodes in the next `reach` positions.
     """
     ids, want = [place.id for place in places], dict[Any, str]()
     first = owner_of(ids, key)
@@ -268,26 +270,26 @@ def _names(ids: Sequence[int], shared: Shared) -> str:
     return ", ".join(short(one, shared.id_bits) for one in ids) or "nobody"
 
 
-# Places on a ring, read out of snapshots: who stands where and what it knows.
+# Ring positions, extracted from snapshots together with their neighbors.
 #
-# A node may have several positions. Its first one has the node's id; in its edges each
-# further one is announced by an edge of kind ``position`` to itself, and what follows
-# belongs to it. The details of ``inspect()`` list ``positions`` outright.
+# A node may have several positions. The first has the node's id. In the node's edge
+# list, a self-edge of kind ``position`` starts each further position, and the edges
+# after it belong to that position. ``inspect()`` lists ``positions`` explicitly.
 
 SUCCESSOR, PREDECESSOR = "successor", "predecessor"
 
 FINGER, POSITION = "finger", "position"
-"""Kinds of the edges of a ring."""
+"""The edge kinds of a ring."""
 
 
 def places_of(nodes: Sequence[NodeSnapshot]) -> list[Place]:
-    """Return the places of these nodes in the order of the ring, by their edges."""
+    """Return the nodes' positions in ring order, as derived from their edges."""
     found = (place for node in nodes for place in _by_edges(node))
     return sorted(found, key=lambda place: place.id)
 
 
 def detailed(nodes: Sequence[NodeSnapshot]) -> tuple[list[Place], Shared | None]:
-    """Return the places by the details of their nodes, and what the nodes share."""
+    """Return the positions and the ring parameters, read from the nodes' details."""
     shared, found = None, []
     for node in nodes:
         details = node.details or {}
@@ -304,7 +306,7 @@ def detailed(nodes: Sequence[NodeSnapshot]) -> tuple[list[Place], Shared | None]
 
 
 def owner_of(ids: Sequence[int], key: int) -> int:
-    """Return the place, among sorted ids, of the one that a key belongs to.
+    """Return the index, in the sorted `ids`, of the id that owns `key`.
 
     Examples
     --------
@@ -315,7 +317,7 @@ def owner_of(ids: Sequence[int], key: int) -> int:
 
 
 def following(places: Sequence[Place], index: int, most: int) -> list[int]:
-    """Return the true next ids after a place, at most so many, itself left out."""
+    """Return the ids of up to `most` positions after `index`, excluding itself."""
     count = len(places)
     return [places[(index + 1 + i) % count].id for i in range(min(most, count - 1))]
 
@@ -323,12 +325,12 @@ def following(places: Sequence[Place], index: int, most: int) -> list[int]:
 def ring_gaps(
     nodes: Sequence[NodeSnapshot], k: int, id_bits: int = 0
 ) -> dict[str, str]:
-    """Return what each node lacks on the ring: its name and a sentence.
+    """Return a message, by node name, for each node whose ring links are wrong.
 
-    Every place needs the true next one as first successor and the true one before as
-    predecessor, and a list of as many of the next as the longest list here has, at
-    most `k`. When all of that is right, and ids are known to have `id_bits`, it needs
-    the true fingers as well: without them lookups are longer, not wrong.
+    Every position needs the correct predecessor and the correct successors, as many as
+    the longest successor list has but at most `k`. Once all of those are right and
+    `id_bits` is given, the fingers are checked too. They come last because wrong
+    fingers make lookups slower, not incorrect.
     """
     places = places_of(nodes)
     return _link_gaps(places, k) or (_finger_gaps(places, id_bits) if id_bits else {})
@@ -346,7 +348,7 @@ def true_fingers(ids: Sequence[int], own: int, id_bits: int) -> list[int]:
     while index < id_bits:
         one = ids[owner_of(ids, (own + (1 << index)) % whole)]
         if one == own:
-            break  # all the way around: nobody is that far away
+            break  # wrapped around: no other node is that far away
         found.append(one)
         index = ((one - own) % whole).bit_length()
     return found
@@ -373,7 +375,7 @@ def _link_gaps(places: Sequence[Place], k: int) -> dict[str, str]:
 
 def _finger_gaps(places: Sequence[Place], id_bits: int) -> dict[str, str]:
     if not any(place.fingers for place in places):
-        return {}  # a ring whose nodes have none
+        return {}  # this ring does not use fingers
     ids, found = [place.id for place in places], dict[str, str]()
     for place in places:
         want, got = true_fingers(ids, place.id, id_bits), place.fingers

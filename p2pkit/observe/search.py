@@ -1,8 +1,8 @@
-"""Oracles of search: what a question must reach, cost and find, by brute force.
+"""Search oracles: the expected reach, cost and hits of a query, by brute force.
 
-A graph says exactly what a flood does: whom it reaches in how many hops, and what that
-costs. Who shares what says which hits are due. Who heard a question is read from the
-trace; messages are counted by class, and what was sent before is taken off.
+The overlay graph determines which nodes a flood reaches, in how many hops and at what
+cost. The shared files determine the expected hits. The trace shows which nodes received
+a query. Messages are counted by class, minus those sent before the search.
 """
 
 from __future__ import annotations
@@ -49,59 +49,59 @@ __all__ = [
 ]
 
 LINK = "stream"
-"""Kind of the edges that questions cross."""
+"""The edge kind of the links that carry queries."""
 
 KINDS = QUESTIONS, CHECKS, ANSWERS = "Query", "Vendor", "QueryHit"
-"""Classes of the messages that carry questions, words from walkers, and hits."""
+"""The message classes for queries, random walkers' check-backs, and hits."""
 
 QUIET_S = 0.25
-"""A search is over when for so long nobody has sent anything about it."""
+"""A search is over once no node has sent a search message for this long."""
 
 PATIENCE = 400
-"""How many times that is tried: a hundred seconds."""
+"""Maximum number of `QUIET_S` intervals to wait: 100 seconds in total."""
 
 
 class Flood(NamedTuple):
-    """What one flood does."""
+    """The reach and cost of one flood."""
 
-    reached: int  # nodes that hear the question, the one that asks among them
-    messages: int  # what is sent, duplicates too
+    reached: int  # nodes that receive the query, including its source
+    messages: int  # messages sent, including duplicates
     depth: dict[Any, int]  # for each node reached, its distance in links
 
     @property
     def duplicates(self) -> int:
-        """Messages that are no news to whom they reach."""
+        """The number of messages sent to a node that already had the query."""
         return self.messages - (self.reached - 1)
 
     @property
     def wasted(self) -> float:
-        """The same as a share of all messages, 0 to 1."""
+        """The fraction of all messages that were duplicates, 0 to 1."""
         return self.duplicates / self.messages if self.messages else 0.0
 
 
 class Outcome(NamedTuple):
-    """What became of one search."""
+    """The result and cost of one search."""
 
-    hits: tuple[Any, ...]  # what was found, as the verb returned it
-    # Messages that carried the question, duplicates too; by which walkers asked whether
-    # to go on, with their answers; that carried hits, once a link
+    hits: tuple[Any, ...]  # the hits, as the search method returned them
+    # Message counts: queries, including duplicates; walkers' check-backs with the
+    # requester, including replies; hit messages, counted once per link
     questions: int
     checks: int
     answers: int
-    # The nodes that heard the question, and the hops at which they first did. If it was
-    # asked again, as in rings, the fewest.
+    # The hop count at which each node first received the query. If the query was
+    # repeated, as in expanding ring search, the minimum.
     heard: dict[str, int]
-    # Seconds until the first hit was home; None if there was none
+    # Seconds until the requester received the first hit; None if there was none
     first_hit_s: float | None
 
     @property
     def wasted(self) -> float:
-        """Share of the questions that were no news to whom they reached, 0 to 1."""
+        """The fraction of query messages that were duplicates, 0 to 1."""
         news = max(len(self.heard) - 1, 0)
         return 1 - news / self.questions if self.questions else 0.0
 
     def met(self, nodes: Iterable[str]) -> int | None:
-        """Return after how many hops the question met the first of some nodes."""
+        """Return the fewest hops at which the query reached any of `nodes`."""
         return min(
             (self.heard[one] for one in nodes if one in self.heard), default=None
         )
@@ -124,7 +124,7 @@ def flood(graph: Linked, source: Any, ttl: float = inf) -> Flood:
 
 
 def floods(graph: Linked, source: Any, ttls: Iterable[float]) -> dict[float, Flood]:
-    """Return what a flood must do with each TTL; the graph is searched once."""
+    """Return the expected flood for each TTL, traversing the graph only once."""
     ttls = list(ttls)
     cutoff = None if inf in ttls else int(max(ttls))
     depth = dict(nx.single_source_shortest_path_length(graph, source, cutoff))
@@ -163,7 +163,7 @@ def overlay(snapshot: Snapshot) -> Linked:
 
 
 def heard(records: Iterable[Record], query: bytes) -> dict[str, int]:
-    """Return who heard a question, and after how many hops, the asker with 0."""
+    """Return the hop count of each node that received a query; 0 for its source."""
     return nearest({one.node: one.hops} for one in hearings(records, query))
 
 
@@ -192,7 +192,7 @@ def outcome(
     heard: dict[str, int],
     first_hit_s: float | None,
 ) -> Outcome:
-    """Return an outcome, of messages counted by class."""
+    """Build an `Outcome` from message counts by class."""
     questions, checks, answers = (spent.get(kind, 0) for kind in KINDS)
     return Outcome(tuple(hits), questions, checks, answers, heard, first_hit_s)
 
@@ -209,7 +209,7 @@ def asked(records: Iterable[Record], node: str) -> list[bytes]:
 
 
 def nearest(reached: Iterable[Mapping[str, int]]) -> dict[str, int]:
-    """Return the fewest hops at which each node heard any of several questions."""
+    """Return the fewest hops at which any of several queries reached each node."""
     found: dict[str, int] = {}
     for one in reached:
         for node, hops in one.items():
@@ -218,12 +218,12 @@ def nearest(reached: Iterable[Mapping[str, int]]) -> dict[str, int]:
 
 
 def messages(counters: Counters) -> Counter[str]:
-    """Return how many messages about searches have been sent, by class."""
+    """Return the number of search messages sent, by class."""
     return Counter({k: counters.sent[k].messages for k in KINDS if k in counters.sent})
 
 
 def cost(graph: Linked, source: Any, questions: int, ttl: float = inf) -> Verdict:
-    """Check whether a flood cost exactly what the graph says."""
+    """Check that a flood sent exactly as many messages as the graph predicts."""
     law = flood(graph, source, ttl).messages
     claim = "the flood sent as many messages as the graph predicts"
     detail = f"{questions:,} messages, and {law:,} were due."
@@ -262,10 +262,10 @@ def reach(
 def load_by_degree(
     nodes: Iterable[tuple[int, Counters]], kinds: Iterable[str] = (QUESTIONS, ANSWERS)
 ) -> dict[int, float]:
-    """Return how many messages a node handles, sent and received, by its degree.
+    """Return the mean number of messages that a node sends and receives, by degree.
 
-    `nodes`: the degree and the counters of each. `kinds`: the classes of messages that
-    count. Returns dict: for each degree, the mean over its nodes.
+    `nodes` gives the degree and the counters of each node. `kinds` are the message
+    classes to count.
     """
     loads: defaultdict[int, list[int]] = defaultdict(list)
     for degree, counters in nodes:
@@ -277,7 +277,7 @@ def load_by_degree(
 
 
 def _quiet(cluster: Any) -> Counters:
-    """Let time pass until nothing more is sent; return the counters then."""
+    """Advance time until no more search messages are sent; return the counters."""
     counters: Counters = cluster.snapshot().totals()
     for _ in range(PATIENCE):
         before = messages(counters)
@@ -301,17 +301,17 @@ def _first_hit_s(records: Iterable[Record], node: str, began_s: float) -> float 
     return min(ends, default=None)
 
 
-# What a search finds: the truth is in the libraries of all nodes.
+# Search results: the ground truth is the set of files shared by all nodes.
 
 
 def matches(name: str, text: str) -> bool:
-    """Return whether a file's name has every word of a question, in any case."""
+    """Return whether a file name contains every word of a query, ignoring case."""
     wanted = words(text)
     return bool(wanted) and wanted <= words(name)
 
 
 def truth(snapshot: Snapshot, text: str, asker: str = "") -> set[tuple[str, str]]:
-    """Return which files of which alive nodes a question is about, the asker's aside.
+    """Return the (node, file) pairs that match a query, on alive nodes except `asker`.
 
     The snapshot must have details.
     """
@@ -327,12 +327,12 @@ def truth(snapshot: Snapshot, text: str, asker: str = "") -> set[tuple[str, str]
 def recall(
     snapshot: Snapshot, asker: str, text: str, hits: Iterable[Any], part: bool = False
 ) -> Verdict:
-    """Check whether a search returned all that is there, and nothing else.
+    """Check that a search returned every matching file and nothing else.
 
-    `snapshot`: all nodes with their details. `asker`, `text`: who searched, and for
-    what. `hits`: what the search returned, with `name` and `address`. `part`: whether
-    some of what is there will do, as for a search that was to end with the first hit:
-    then at least one must be right and none wrong.
+    `snapshot` must have details. Node `asker` searched for `text` and got `hits`, each
+    with a `name` and an `address`. With `part`, a subset of the matches is enough, as
+    for a search that stops at the first hit: at least one hit must be right and none
+    wrong.
     """
     names = {node.address: node.name for node in snapshot.nodes}
     found = {(names.get(tuple(hit.address), ""), hit.name) for hit in hits}
@@ -342,7 +342,7 @@ def recall(
     detail = f"{wrong[0]} is not there. " if wrong else ""
     if missing and not part:
         detail += f"{missing[0]} was not found."
-    if not there:  # rightly nothing: one case, so that this can be examined as well
+    if not there:  # no matches exist: count one case, so the verdict is conclusive
         return Verdict(claim, int(not wrong), 1, detail, {"wrong": wrong})
     total = 1 if part else len(there | found)
     right = int(bool(found) and not wrong) if part else len(there & found)

@@ -14,31 +14,11 @@ import msgspec
 from p2pkit.core import Address, Counters, Edge, Tally
 
 ALIVE, PAUSED, DEAD = "alive", "paused", "dead"
-"""The states of a node: running; stopped but holding all it knows; gone."""
+"""Node states: running; suspended with its state intact; terminated."""
 
 
 class NodeSnapshot(msgspec.Struct, frozen=True, gc=False):
-    """One node as it was.
-
-    Parameters
-    ----------
-    name : str
-        Such as ``n07``.
-    id : int
-        Its node id.
-    address : Address
-        Where it listens.
-    state : str
-        ``alive``, ``paused`` or ``dead``.
-    edges : tuple of Edge
-        Its neighbors; empty for a dead node.
-    counters : Counters
-        What it sent, received and refused so far.
-    details : dict or None
-        What the protocol's ``inspect()`` returned, where details were asked for.
-    is_attacker : bool
-        Whether it was added with `Cluster.add_attackers`.
-    """
+    """The state of one node at the time of a snapshot. ~"""
 
     name: str
     id: int
