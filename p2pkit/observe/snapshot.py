@@ -60,7 +60,7 @@ class Snapshot(msgspec.Struct, frozen=True):
 
 
 def total(counters: Iterable[Counters]) -> Counters:
-    """Add up counters, name by name; the order of names is that of first sight."""
+    """Sum counters by name, keeping the names in order of first appearance."""
     whole = Counters()
     for one in counters:
         _add_tallies(whole.sent, one.sent)

@@ -58,7 +58,7 @@ Anomalies = Iterator[tuple[int, str, *tuple[int, ...]]]
 """Each is the lowest level that forbids it, a description, and its transactions."""
 
 Vertex = tuple[int, str]
-"""A transaction and ``txn``, ``after rw`` (a copy of it) or ``end`` (its reply)."""
+"""A transaction's index and role: ``txn``, ``after rw`` (a copy) or ``end`` (reply)."""
 
 Graph = dict[Vertex, dict[Vertex, tuple[str, Any]]]
 """For each edge, the kind of dependency and its key."""
@@ -98,7 +98,7 @@ def isolated(calls: Sequence[Call], model: str) -> Verdict:
 
 
 class _Transactions:
-    """The transactions of a history, which are known by their place in `calls`."""
+    """The transactions of a history, identified by their index in `calls`."""
 
     def __init__(self, calls: list[Call], level: int) -> None:
         self.calls, self.level = calls, level
@@ -129,7 +129,7 @@ class _Transactions:
             yield from self._list_orders()
         else:
             self._register_orders()
-        for level in range(self.level + 1):  # the weakest model names the cycle best
+        for level in range(self.level + 1):  # report a cycle at its weakest level
             if cycle := _cycle(graph := self._graph(level)):
                 yield level, *_described(graph, cycle)
 
@@ -173,7 +173,7 @@ class _Transactions:
         )
         if asked != done:
             yield UNCOMMITTED, "The reply has other steps than the request:", number
-        known: dict[Any, Any] = {}  # by key: its value, as far as this one knows
+        known: dict[Any, Any] = {}  # each key's value as this transaction sees it
         appended: dict[Any, tuple[Any, ...]] = defaultdict(tuple)
         for kind, key, given in call.result:
             if kind == "r" and self.is_list and not isinstance(given or [], list):

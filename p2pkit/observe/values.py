@@ -15,7 +15,7 @@ import msgspec
 from p2pkit.core import ClusterError, brief
 
 ATOMS = frozenset({type(None), bool, int, float, str, bytes})
-"""Immutable types without parts; their values need no copy."""
+"""Immutable scalar types, whose values need no copy."""
 
 
 def copied(value: Any) -> Any:
@@ -98,7 +98,7 @@ def _frozen_object(value: Any) -> Hashable:
 
 
 class _ByEquality:
-    """Makes any value a dictionary key, at the price of a linear search."""
+    """A wrapper that makes any value a dict key, at the cost of a linear search."""
 
     def __init__(self, value: Any) -> None:
         self.value = value

@@ -1,7 +1,7 @@
-"""Oracles of partial views and of broadcast: what holds of an overlay, and of its news.
+"""Oracles for partial views and broadcast: overlay properties and message delivery.
 
-The first half looks at who has whom in which view, by brute force over a snapshot; the
-second at who got a message, from whom and over how many hops, in the trace.
+The first half checks the nodes' views by brute force over a snapshot. The second reads
+from the trace which nodes received a message, from whom and after how many hops.
 """
 
 from __future__ import annotations
@@ -28,11 +28,10 @@ NOBODY = "No node is alive."
 
 
 def known(snapshot: Snapshot, kind: str | None = ACTIVE) -> Known:
-    """Return who has whom in a view, alive nodes alone.
+    """Return the directed graph of the alive nodes' views, with nodes by name.
 
-    `snapshot`: the nodes as they were. `kind`: the edges that count, such as
-    ``active``, ``view`` or ``eager``; all if None. Returns networkx.DiGraph: nodes by
-    name; an edge from who knows to who is known.
+    An edge leads from a node to each peer in its view. `kind` selects the edges, such
+    as ``active``, ``view`` or ``eager``; None selects all.
     """
     graph: Known = nx.DiGraph()
     names = {node.address: node.name for node in snapshot.alive}
@@ -64,7 +63,7 @@ def symmetric(cluster: Watched, kind: str = ACTIVE) -> Verdict:
 
 
 def connected(cluster: Watched, kind: str | None = ACTIVE) -> Verdict:
-    """Check whether the links of one kind alone join all alive nodes."""
+    """Check that the links of one kind are enough to connect all alive nodes."""
     graph = linked(cluster.snapshot(), kind)
     claim = f"{kind or 'all'} links connect all nodes"
     if not len(graph):
@@ -91,28 +90,28 @@ def filled(cluster: Watched, size: int, kind: str = ACTIVE) -> Verdict:
 
 
 class Shape(NamedTuple):
-    """An overlay in numbers."""
+    """Summary statistics of an overlay graph."""
 
-    # Alive nodes, and links between them without directions
+    # Number of alive nodes, and of undirected links between them
     nodes: int
     links: int
     degree: float  # mean number of links of a node
-    # Mean and standard deviation of the number of views that a node stands in
+    # Mean and standard deviation of the number of views that contain a node
     in_degree_mean: float
     in_degree_deviation: float
     clustering: float  # mean share of a node's neighbors that are linked to each other
-    # Mean number of links from node to node, over those that can be reached
+    # Mean shortest path length in links, over all connected pairs
     path: float
 
 
 def shape(
     snapshot: Snapshot, kind: str | None = ACTIVE, sources: int | None = None
 ) -> Shape:
-    """Measure an overlay.
+    """Return summary statistics of an overlay with at least one alive node.
 
-    `snapshot`: the nodes as they were; at least one alive. `kind`: the links that
-    count. `sources`: nodes that paths are measured from, spread evenly over all; all if
-    not given, which costs a second for 1,000 nodes and two minutes for 10,000.
+    `kind` selects the links. `sources` is the number of evenly spread nodes from which
+    path lengths are measured. The default, all nodes, takes a second for 1,000 nodes
+    and two minutes for 10,000.
     """
     directed = known(snapshot, kind)
     graph = directed.to_undirected()
@@ -125,7 +124,7 @@ def shape(
 
 
 def path_length(graph: Linked, sources: int | None = None) -> float:
-    """Return the mean number of links from nodes to all they can reach."""
+    """Return the mean shortest path length from the sources to reachable nodes."""
     names = list(graph)
     step = max(1, len(names) // (sources or len(names)))
     lengths = [
@@ -138,7 +137,7 @@ def path_length(graph: Linked, sources: int | None = None) -> float:
 
 
 def degrees(snapshot: Snapshot, kind: str | None = ACTIVE) -> dict[str, int]:
-    """Return in how many views each alive node stands: the in-degree distribution."""
+    """Return each alive node's in-degree: the number of views that contain it."""
     return dict(known(snapshot, kind).in_degree)
 
 
@@ -156,10 +155,10 @@ def flood_cost(graph: Linked) -> int:
 
 
 def redundancy(messages: int, nodes: int) -> float:
-    """Return the relative message redundancy: payloads beyond one a receiver.
+    """Return the relative message redundancy: extra payloads per receiver.
 
-    `messages`: messages with the payload that were sent. `nodes`: nodes that got it,
-    the origin among them; at least 2.
+    `messages` counts the payload messages sent, and `nodes` the nodes that got one,
+    including the origin; at least 2.
 
     References
     ----------
@@ -175,17 +174,17 @@ def redundancy(messages: int, nodes: int) -> float:
 
 
 class Delivery(NamedTuple):
-    """How one message spread."""
+    """Statistics on the spread of one broadcast message."""
 
-    # Names of the nodes that got it, in order of time; the origin comes first
+    # Names of the nodes that received it, in time order, starting with the origin
     reached: tuple[str, ...]
-    # Links crossed on the longest way, as the paper's "last delivery hop"
+    # Maximum hop count of any delivery: the paper's "last delivery hop"
     last_hop: int
     took_s: float  # seconds from the first delivery to the last
 
 
 def delivery(records: Iterable[Record], number: bytes) -> Delivery:
-    """Return how a message spread, from a trace; nobody reached if it is not there."""
+    """Return a message's spread from a trace; empty if the trace does not have it."""
     found = hearings(records, number)
     hops = max((one.hops for one in found), default=0)
     took_s = found[-1].at_s - found[0].at_s if found else 0.0
