@@ -31,7 +31,7 @@ class NodeSnapshot(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def is_alive(self) -> bool:
-        """Whether the node takes part in the overlay now."""
+        """Whether the node is currently running."""
         return self.state == ALIVE
 
 
