@@ -1,8 +1,8 @@
-"""Addresses: where a datagram goes, and where attackers may send one.
+"""Addresses, ids, contacts, and the allowlist that confines attackers.
 
-An address is a plain tuple because it is made for every datagram that arrives, and
-because a socket takes it as it is. Hosts are numeric, never names, so nobody looks
-anything up while a protocol runs.
+An address is a plain tuple because one is created for every incoming datagram, and
+because sockets accept it directly. Hosts are numeric, never names, so a running
+protocol never waits for DNS.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ Address = tuple[str, int]
 
 
 def parse_address(text: str) -> Address:
-    """Read ``HOST:PORT``, or ``[HOST]:PORT`` for IPv6.
+    """Parse ``HOST:PORT``, or ``[HOST]:PORT`` for IPv6.
 
     Raises
     ------
@@ -52,7 +52,7 @@ def parse_address(text: str) -> Address:
 
 
 def format_address(address: Address) -> str:
-    """Write an address as ``HOST:PORT``, IPv6 hosts in brackets.
+    """Format an address as ``HOST:PORT``, with IPv6 hosts in brackets.
 
     Examples
     --------
@@ -63,10 +63,10 @@ def format_address(address: Address) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-# Ids: the numbers that nodes and data are placed by.
+# Ids: the positions of nodes and data in the id space.
 #
 # A node id and a key are numbers in the same id space. Protocols compute with plain
-# ``int``; what people see and type is an `Id`, an ``int`` that prints as hexadecimal.
+# ``int``; users see and type an `Id`, an ``int`` that prints as hexadecimal.
 
 
 class Id(int):
@@ -87,7 +87,7 @@ class Id(int):
 
     @classmethod
     def parse(cls, value: int | bytes | str) -> Self:
-        """Make an id of a number, of big-endian bytes, or of hexadecimal digits.
+        """Create an id from an integer, big-endian bytes or a hexadecimal string.
 
         Raises `ValueError` if `value` is negative, or a string that is not hexadecimal.
         """
@@ -108,7 +108,7 @@ class Id(int):
 
 
 def short(number: int, id_bits: int = 160) -> str:
-    """Return the first 8 hexadecimal digits of an id, as it is shown everywhere.
+    """Return the first 8 hexadecimal digits of an id, for display.
 
     Examples
     --------
@@ -141,18 +141,18 @@ class Edge(msgspec.Struct, frozen=True, gc=False):
     to: Contact  # the neighbor
 
 
-# Targets: where attackers and crafted packets may go, and nowhere else.
+# Targets: the only addresses that attackers and crafted packets may be sent to.
 #
-# Attack code aims at the nodes of its own cluster. Whoever sends for it asks here
-# first: the drivers, for every message of a cluster that has attackers, and whoever
-# sends crafted packets. There is no other way out, and no option that opens one.
+# Attack code may only target nodes of its own cluster. Every sender checks this
+# allowlist first: the drivers, for each message in a cluster that has attackers, and
+# the code that sends crafted packets. No other path or option bypasses the check.
 #
-# A forged source is a target as well, for that is where the answer goes. And what an
-# attacker names to others is where *they* send next, so with attackers inside, honest
-# nodes are held to the same addresses.
+# A spoofed source is also a target, because the reply goes there. Attackers can also
+# advertise addresses that *other* nodes then contact, so in a cluster with attackers
+# the honest nodes are restricted to the same addresses.
 
 NO_NODE_OF_OURS = "no node of this cluster"
-"""Why a message did not leave, as drivers count it."""
+"""The drop reason that drivers count for a message to a forbidden address."""
 
 
 class ForbiddenTarget(P2PError):
@@ -169,7 +169,7 @@ class ForbiddenTarget(P2PError):
         self.target = target
 
     def __reduce__(self) -> tuple[Any, ...]:
-        # It is raised in host processes, and its only argument is not its sentence.
+        # Pickled by host processes; the constructor takes the target, not the message.
         return type(self), (self.target,)
 
     def _sentence(self, target: object) -> str:
@@ -181,7 +181,7 @@ class ForbiddenTarget(P2PError):
 
 
 class Unconfined(ForbiddenTarget):
-    """An attacker was to run where nothing holds it back; `target` is its class."""
+    """An attacker was started outside a cluster; `target` is its class name."""
 
     def _sentence(self, target: object) -> str:
         return (
@@ -192,24 +192,24 @@ class Unconfined(ForbiddenTarget):
 
 
 def require_confined(protocol_class: Any, targets: Targets | None) -> None:
-    """Raise `Unconfined` for an attacker's class where no targets hold it back.
+    """Raise `Unconfined` for an attacker class if there is no allowlist of targets.
 
-    A class says that it attacks with ``is_attacker = True``.
+    A class declares itself an attacker with ``is_attacker = True``.
     """
     if targets is None and getattr(protocol_class, "is_attacker", False):
         raise Unconfined(protocol_class.__name__)
 
 
 class Targets:
-    """The addresses of one cluster's nodes; grows as nodes join, shrinks as they end.
+    """The allowlist of a cluster's node addresses, updated as nodes join and leave.
 
-    Only the very pair of host and port at which a node listens is a target: no name,
-    no other way to write the address, no other port of the same host.
+    Only the exact host and port at which a node listens is a target: no host name,
+    no other spelling of the address, no other port of the same host.
 
     Parameters
     ----------
     addresses : iterable of Address
-        Where nodes listen already.
+        The addresses of the nodes that are already listening.
 
     Examples
     --------
@@ -240,7 +240,7 @@ class Targets:
         return f"<Targets: {len(self)} nodes>"
 
     def add(self, *addresses: Address) -> None:
-        """Take in addresses at which nodes of the cluster have begun to listen."""
+        """Add addresses at which nodes of the cluster are now listening."""
         for one in addresses:
             if one not in self._addresses:
                 host = one[0]
@@ -248,28 +248,28 @@ class Targets:
                 self._hosts[host] = self._hosts.get(host, 0) + 1
 
     def discard(self, *addresses: Address) -> None:
-        """Let go of addresses that nodes have left: others may listen there next."""
+        """Remove the addresses of departed nodes; other programs may reuse them."""
         for one in addresses:
             if self._addresses.pop(one, None) is not None:
                 self._hosts[one[0]] -= 1
 
     def has_host(self, host: str) -> bool:
-        """Tell whether a node listens at some port of `host`.
+        """Return whether a node listens on any port of `host`.
 
-        Who opens a stream comes from a port that the system chose, so of a stream
-        that somebody opened to us the host is all that can be asked about.
+        An incoming stream comes from an ephemeral port, so only its host can be
+        checked.
         """
         return self._hosts.get(host, 0) > 0
 
     def find(self, address: Address) -> Address | None:
-        """Return the address as its node gave it; None if no node listens there.
+        """Return the registered address equal to `address`, or None.
 
-        Send to what is returned, not to what was asked: attack code may hand over an
-        object that only claims to be equal.
+        Send to the returned value, not to the argument: attack code may pass an object
+        whose ``__eq__`` lies.
         """
         try:
             return self._addresses.get(address)
-        except TypeError:  # not even something that can be looked up
+        except TypeError:  # unhashable
             return None
 
     def require(self, address: Address) -> Address:

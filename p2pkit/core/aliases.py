@@ -1,4 +1,4 @@
-"""Settings whose ``*probability`` fields also answer to the name ``*odds``."""
+"""Settings whose ``*probability`` fields accept ``*odds`` as an alias."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from p2pkit.core.message import Settings
 
 
 def _aliases(kind: Any) -> dict[str, str]:
-    """Return the field that each alias stands for."""
+    """Map each alias to its field name."""
     names = [name for name in kind.__struct_fields__ if name.endswith("probability")]
     return {name.removesuffix("probability") + "odds": name for name in names}
 
@@ -39,11 +39,11 @@ class _AcceptsAliases(msgspec.StructMeta):
 
 
 class OddsAliases(Settings, metaclass=_AcceptsAliases, frozen=True, kw_only=True):
-    """Accepts the aliases in the constructor, in `of`, and as attributes."""
+    """Settings that accept the aliases in the constructor, `of` and attributes."""
 
     @classmethod
     def of(cls, config: Self | None = None, **changes: Any) -> Self:
-        """Resolve aliases, then do as `Settings.of`."""
+        """Resolve aliases, then delegate to `Settings.of`."""
         return super().of(config, **_resolved(cls, changes))
 
     if not TYPE_CHECKING:  # or mypy would accept every misspelled attribute

@@ -1,8 +1,8 @@
-"""Content: who shares which files, and what is asked for, drawn from a seed.
+"""Content model: which nodes share which files, and which files are requested.
 
-A few files are wanted by many, and most by few: popularity falls with rank like a power
-(Zipf). How many copies of each file there are is a choice of its own, and decides what
-a search costs: see `replicate`. Nodes are numbers from 0, as in `core.topologies`.
+A few files are popular and most are not: popularity falls with rank as a power law
+(Zipf). The number of copies of each file is chosen separately and determines the cost
+of a search, see `replicate`. Nodes are numbered from 0, as in `core.topologies`.
 """
 
 from __future__ import annotations
@@ -16,35 +16,35 @@ from typing import Literal
 Strategy = Literal["uniform", "proportional", "square-root"]
 
 POWERS: dict[str, float] = {"uniform": 0.0, "square-root": 0.5, "proportional": 1.0}
-"""By strategy, the power of a file's popularity that its number of copies follows."""
+"""By strategy, the exponent p in: copies proportional to popularity ** p."""
 
 WORDS = (
     "amber", "birch", "cedar", "delta", "ember", "fjord", "grove", "heron", "inlet",
     "jasper", "kelp", "larch", "meadow", "north", "opal", "pine", "quartz", "river",
     "slate", "tundra", "umber", "violet", "willow", "yarrow", "zephyr",
 )  # fmt: skip
-"""What names are made of, so that they read like names."""
+"""The words from which file names are generated."""
 
 
 @dataclass(frozen=True)
 class Content:
-    """Named files, how often each is asked for, and who has a copy."""
+    """Named files, their popularity, and the nodes that hold a copy."""
 
-    # The files, the most popular first; no name has all words of another
+    # Most popular first; no name contains all the words of another
     names: tuple[str, ...]
-    popularity: tuple[float, ...]  # which share of the queries is for each; together 1
-    # For each file the nodes that have a copy, in order
+    popularity: tuple[float, ...]  # each file's share of the queries; sums to 1
+    # For each file, the sorted nodes that hold a copy
     holders: tuple[tuple[int, ...], ...]
-    nodes: int  # how many nodes there are
+    nodes: int  # number of nodes
 
     @property
     def copies(self) -> tuple[int, ...]:
-        """How many copies there are of each file."""
+        """The number of copies of each file."""
         return tuple(map(len, self.holders))
 
     @property
     def shared(self) -> dict[int, tuple[str, ...]]:
-        """The names of the files of each node; free riders are left out."""
+        """The file names that each node shares; free riders are omitted."""
         found: dict[int, list[str]] = {}
         for name, holders in zip(self.names, self.holders, strict=True):
             for node in holders:
@@ -52,13 +52,13 @@ class Content:
         return {node: tuple(found[node]) for node in sorted(found)}
 
     def who_has(self, name: str) -> tuple[int, ...]:
-        """Return the nodes that have a copy: the truth that a search is held to."""
+        """Return the nodes that hold a copy: the ground truth for a search."""
         return self.holders[self.names.index(name)]
 
     def queries(self, count: int, seed: int | str) -> Iterator[tuple[int, str]]:
-        """Yield who asks for which file: anybody who lacks it, and by popularity.
+        """Yield (node, file name): a file drawn by popularity, a node that lacks it.
 
-        A file that everybody has is nobody's question, and is passed over.
+        Files that every node holds are never requested.
         """
         rng = random.Random(f"{seed}/queries")
         open_ = [i for i, one in enumerate(self.holders) if len(one) < self.nodes]
@@ -72,24 +72,24 @@ class Content:
             yield asker, self.names[file]
 
     def expected_probes(self) -> float:
-        """Return how many nodes a query asks on average, if it asks at random.
+        """Return the mean number of nodes that a random search probes.
 
-        A node asks others one after the other, any of them each time, until one has
-        the file: ``(n - 1) / copies`` probes, weighed by popularity.
+        A node probes random peers, with replacement, until one has the file: ``(n - 1)
+        / copies`` probes, weighted by popularity.
         """
         pairs = zip(self.popularity, self.copies, strict=True)
         return sum(share * (self.nodes - 1) / copies for share, copies in pairs)
 
 
 def zipf(items: int, exponent: float = 1.0) -> tuple[float, ...]:
-    """Return shares that fall with rank like ``rank ** -exponent``; together 1.
+    """Return Zipf probabilities, proportional to ``rank ** -exponent``.
 
     Parameters
     ----------
     items : int
-        How many, at least 1.
+        Number of items, at least 1.
     exponent : float
-        At least 0, which makes all equal.
+        At least 0; 0 gives a uniform distribution.
 
     References
     ----------
@@ -152,15 +152,15 @@ def place(
     Parameters
     ----------
     popularity : sequence of float
-        Which share of the queries is for each file.
+        Each file's share of the queries.
     copies : sequence of int
-        How many of each, 1 to the number of nodes that share.
+        Copies per file, from 1 to the number of nodes that share.
     nodes : int
         Number of nodes.
     seed : int or str
         The random seed.
     free_riders : float
-        Share of the nodes that share nothing, 0 to 1.
+        Fraction of the nodes that share nothing, 0 to 1.
     label : str
         A prefix for the file names, to distinguish them from existing files.
 
@@ -202,7 +202,7 @@ def draw(
 
 
 def file_name(number: int) -> str:
-    """Return the name of a file, its words in lower case, its number among them.
+    """Return a generated file name: two lowercase words and the file's number.
 
     Examples
     --------
@@ -214,9 +214,9 @@ def file_name(number: int) -> str:
 
 
 def _fair(weights: Sequence[float], budget: int, most: int) -> list[float]:
-    """Return shares by weight, none below 1 or above `most`; they make up the budget.
+    """Divide the budget by weight, with every share between 1 and `most`.
 
-    What a bound takes or gives is shared out again among the others, until all fit.
+    The surplus or deficit of clamped shares is redistributed until all are in range.
     """
     fixed: dict[int, float] = {}
     while True:
@@ -228,7 +228,7 @@ def _fair(weights: Sequence[float], budget: int, most: int) -> list[float]:
         }
         over = {i: float(most) for i, share in shares.items() if share > most}
         under = {i: 1.0 for i, share in shares.items() if share < 1}
-        # The side that binds harder is settled first; the other may then fit.
+        # Clamp the side with the larger violation first; the other may then fit.
         too_much = sum(shares[i] - most for i in over)
         too_little = sum(1 - shares[i] for i in under)
         settled = over if too_much >= too_little and over else under
@@ -238,7 +238,7 @@ def _fair(weights: Sequence[float], budget: int, most: int) -> list[float]:
 
 
 def _rounded(shares: Sequence[float], budget: int, most: int) -> tuple[int, ...]:
-    """Return whole numbers near the shares that make up the budget."""
+    """Round the shares to integers that sum to the budget (largest remainder)."""
     copies = [int(share) for share in shares]
     missing = budget - sum(copies)
     by_rest = sorted(range(len(shares)), key=lambda i: copies[i] - shares[i])

@@ -1,8 +1,9 @@
-"""The port: how a protocol sees the world, and how a driver sees a protocol.
+"""The interface between a protocol and its driver.
 
-A protocol decides; a driver does. One call comes in (`Protocol.receive`, a timer
-or a public verb), any number of `Context.send`, `Context.after` and `Context.emit`
-go out. Calls never overlap, and a driver never delivers from inside `send`.
+A protocol makes decisions; a driver performs the I/O. Each incoming call
+(`Protocol.receive`, a timer or a public method) may make any number of calls to
+`Context.send`, `Context.after` and `Context.emit`. Incoming calls never overlap, and a
+driver never delivers a message from inside `send`.
 """
 
 from __future__ import annotations
@@ -21,14 +22,14 @@ from p2pkit.core.events import Event, Joined, Operation
 from p2pkit.core.message import Codec, Settings
 
 Rng = random.Random
-"""A generator of random numbers; a protocol uses those it is given, never its own."""
+"""A random number generator; a protocol must only use those that it is given."""
 
 
 class Timer(Interface):
-    """A call that is to come."""
+    """A scheduled callback."""
 
     def cancel(self) -> None:
-        """Make it not come; calling twice, or too late, does nothing."""
+        """Cancel the callback; does nothing if it has run or was canceled."""
         ...
 
 
@@ -51,7 +52,7 @@ class Context(Interface):
         ...
 
     def after(self, delay_s: float, call: Callable[[], None]) -> Timer:
-        """Call `call` once, `delay_s` seconds from now."""
+        """Schedule `call` to run once, `delay_s` seconds from now."""
         ...
 
     def emit(self, event: Event) -> None:
@@ -60,47 +61,47 @@ class Context(Interface):
 
 
 class StreamContext(Context, Interface):
-    """What a driver gives a node whose protocol runs on streams."""
+    """The context of a protocol that runs on streams."""
 
     def connect(self, to: Address) -> None:
-        """Open a stream; the node hears `on_connected`, or `on_closed` if it fails."""
+        """Open a stream; the driver calls `on_connected`, or `on_closed` on failure."""
         ...
 
     def close(self, to: Address) -> None:
-        """Close the stream to a peer; both ends hear `on_closed`."""
+        """Close the stream to a peer; `on_closed` is called at both ends."""
         ...
 
 
 class BothContext(StreamContext, Interface):
-    """What a driver gives a node that has datagrams and streams at one address.
+    """The context of a protocol that uses datagrams and streams at one address.
 
-    `send` sends a datagram; what comes on a stream is heard as `receive_stream`.
+    `send` sends a datagram; messages from streams are passed to `receive_stream`.
     """
 
     def send_stream(self, to: Address, message: Any) -> None:
-        """Send one message on the stream to `to`; without one it is dropped."""
+        """Send one message on the stream to `to`; dropped if none is open."""
         ...
 
 
 class BindContext(Context, Interface):
-    """What a driver also gives: more UDP sockets, as a relay needs for its clients."""
+    """A context that can open extra UDP sockets, as a relay does for its clients."""
 
     def bind(self, listen: Address, hear: Callable[[Address, bytes], None]) -> Socket:
-        """Open one, at any port for port 0; raise `TransportError` if it is taken."""
+        """Open a socket (port 0: any); raise `TransportError` if the port is in use."""
         ...
 
 
 class DatedContext(StreamContext, Interface):
-    """What a driver gives a node whose messages carry dates that strangers check."""
+    """The context of a protocol that needs wall-clock timestamps in its messages."""
 
     @property
     def epoch_s(self) -> float:
-        """When the run began, in seconds since 1970; a fixed day in virtual time."""
+        """The Unix time at which the run began; a fixed date in virtual time."""
         ...
 
 
 def _hear_nothing(peer: Address) -> None:
-    """Do nothing about a stream that was opened, or was closed or refused."""
+    """Ignore a stream that was opened, closed or refused."""
 
 
 class Protocol:
@@ -199,7 +200,7 @@ class Protocol:
     def neighbors(self) -> Iterable[Edge]:
         """Yield the neighbors for views and oracles; by default, the contacts."""
         for address in self.contacts:
-            # Not the node's own generator: looking at a node must not change its run.
+            # Not the node's generator: inspecting a node must not change its run.
             rng: Any = Late(address)
             number = self.choose_id(rng, address, self.config)
             yield Edge("contact", Contact(number, address))
@@ -233,17 +234,17 @@ class Protocol:
 
 
 NOT_SHOWN = ("config", "contacts")
-"""What `Protocol.inspect` leaves out: what all share, what `neighbors` tells."""
+"""Attributes that `Protocol.inspect` omits: shared, or reported by `neighbors`."""
 
 DATA = (
     bool, int, float, str, bytes, type(None), list, tuple, dict, set, frozenset,
     msgspec.Struct,
 )  # fmt: skip
-"""What `Protocol.inspect` shows; timers, generators and the like are no data."""
+"""The types that `Protocol.inspect` shows; excludes timers, generators and such."""
 
 
 def done(verb: str) -> Operation[None]:
-    """Return an operation that has ended already."""
+    """Return an operation that has already finished."""
     operation: Operation[None] = Operation(verb)
     operation.finish(None)
     return operation
@@ -253,17 +254,18 @@ NOT_VERBS = (
     "choose_id", "on_closed", "on_connected", "on_ending", "on_lifecycle",
     "on_unreachable", "receive", "receive_stream", "restore", "stop",
 )  # fmt: skip
-"""What drivers call; a cluster has its own words for stopping and restarting."""
+"""Hooks that only drivers call; users stop and restart nodes through the cluster."""
 
 
 def is_verb(protocol_class: type[Any], name: str) -> bool:
-    """Tell whether a protocol has a public verb of this name."""
+    """Return whether `name` is a protocol method that users may call."""
     value = getattr(protocol_class, name, None)
     is_public = not name.startswith("_") and name not in NOT_VERBS
-    is_public &= name not in getattr(protocol_class, "_hooks", ())  # of a base class
+    # A base class's hooks
+    is_public &= name not in getattr(protocol_class, "_hooks", ())
     return is_public and callable(value) and not isinstance(value, type)
 
 
 def verbs_of(protocol_class: type[Any]) -> list[str]:
-    """Return the names of a protocol's public verbs, in alphabetical order."""
+    """Return the sorted names of the protocol methods that users may call."""
     return sorted(one for one in dir(protocol_class) if is_verb(protocol_class, one))

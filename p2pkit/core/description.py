@@ -27,7 +27,7 @@ from p2pkit.core.events import Event, Record
 T = TypeVar("T")
 
 Script = Generator[Any, Any, Any]
-"""Yields a `Call`, a list of calls, or seconds to wait; returns a sentence or None."""
+"""Yields a `Call`, a list of calls, or seconds to wait; returns a message or None."""
 
 POLL_S = 0.25
 """Seconds between two checks of a condition that a script waits for."""
@@ -43,7 +43,7 @@ class Call(NamedTuple):
     """A request to one node; a script yields it and receives the result."""
 
     node: int
-    what: str | Callable[..., Any]  # a verb, or a function of the protocol object
+    what: str | Callable[..., Any]  # a method name, or a function of the protocol
     args: tuple[Any, ...] = ()
     kwargs: Mapping[str, Any] = {}
 
@@ -78,7 +78,7 @@ class Status(NamedTuple):
 
 
 class Seat(Interface):
-    """What a cluster knows of a node without asking it."""
+    """The cluster's record of a node, available without calling the node."""
 
     index: int
     name: str
@@ -118,11 +118,11 @@ class Actor:
         return Call(self.index, function, args)
 
     def kill(self) -> Fault:
-        """Return a request to end the node abruptly."""
+        """Return a request to kill the node."""
         return Fault(self.index, "kill")
 
     def restart(self) -> Fault:
-        """Return a request to start the node again."""
+        """Return a request to restart the node."""
         return Fault(self.index, "restart")
 
     def __getattr__(self, verb: str) -> Callable[..., Call]:
@@ -141,7 +141,7 @@ class Stage:
     seats: Sequence[Seat]
     config: Any  # the protocol's settings
     rng: Rng  # seeded by the run and this script's number
-    number: int  # of this round of the workload, or of this action; from 0
+    number: int  # index of this workload round or action, from 0
     memory: dict[str, Any]  # shared by all scripts of the cluster
     now: Callable[[], float]
     records: Callable[[], Iterable[Record]]  # since this script began
@@ -212,7 +212,7 @@ class Scene:
     setup: Callable[[Stage], Script] | None = None
     period_s: float = 1.0  # between the starts of two operations
     concurrency: int = 3  # maximum operations in progress
-    latency_s: float = 0.0  # of every link, so that hops can be seen one after another
+    latency_s: float = 0.0  # of every link, so that the view shows hops one by one
     nodes: int = 32  # unless the user asks for another number
     min_nodes: int = 2
     edges: Sequence[str] = ()  # the kinds of edges shown at first; all if empty
@@ -263,10 +263,10 @@ class Description:
     hints : sequence of str
         Two or three things to try.
     actions : sequence of function or str, optional
-        What a user can do at a node: scripts ``action(node, ...)``, or names of verbs.
+        What a user can do at a node: scripts ``action(node, ...)``, or method names.
         A script ``action(stage: Stage, ...)`` concerns the whole cluster instead.
         Parameters are `str`, `bytes`, `int`, `float`, `bool`, a `Literal` or an
-        `Actor`. By default, the class's own verbs that have such parameters.
+        `Actor`. By default, the class's own methods that have such parameters.
     scene : Scene
         What ``p2pkit demo`` runs.
     tables : function, optional

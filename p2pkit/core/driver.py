@@ -1,4 +1,4 @@
-"""What both drivers need to run a node: its face, its states, chance and tallies."""
+"""What both drivers share: the node base class, timers, counters, taps and RNGs."""
 
 from __future__ import annotations
 
@@ -21,52 +21,52 @@ from p2pkit.core.events import Crashed, Event, Record
 from p2pkit.core.message import Framing, LengthPrefix
 
 MAX_DATAGRAM_BYTES = 65_507
-"""Longest payload of a UDP datagram over IPv4: 65,535 less two headers."""
+"""Maximum UDP payload over IPv4: 65,535 minus the IP and UDP headers."""
 
 CLUSTER_FOLDER = "P2PKIT_CLUSTER_FOLDER"
 """The environment variable by which forked hosts find the cluster's private folder."""
 
 RECEIVE_BUFFER_BYTES = 1 << 20
-"""What a socket's receive buffer is asked to hold; Linux grants up to `rmem_max`."""
+"""Requested size of a socket's receive buffer; Linux caps it at `rmem_max`."""
 
 WRITE_QUEUE_BYTES = 4 << 20
-"""What a stream may hold for a peer that does not read before it is closed."""
+"""Maximum unsent bytes queued for a slow peer; beyond it the stream is closed."""
 
 MAX_STREAMS = 1024
-"""Streams of one node at most, both ways together."""
+"""Maximum streams per node, incoming and outgoing together."""
 
 OnRecord = Callable[[Record], None]
 
 
 class NodeState(enum.StrEnum):
-    """What a node is doing, as its driver sees it."""
+    """The lifecycle state of a node."""
 
     ALIVE = "alive"
-    """It hears, and its timers ring."""
+    """It receives messages, and its timers fire."""
 
     PAUSED = "paused"
-    """It hears nothing and its timers wait, as after SIGSTOP; it may be resumed."""
+    """It receives nothing and its timers wait, as after SIGSTOP; it can be resumed."""
 
     DEAD = "dead"
     """It was stopped, was killed or crashed, and its address is free again."""
 
 
-ALIVE = NodeState.ALIVE  # found faster than in its class
+ALIVE = NodeState.ALIVE  # a global is faster to look up than an enum member
 
-# Counters: what one node sent, received and refused, by message type.
+# Counters: the messages that one node sent, received and rejected.
 
 
 class Tally(msgspec.Struct, gc=False):
-    """How many messages, and how many bytes of payload, headers not counted."""
+    """A count of messages and of their payload bytes, excluding headers."""
 
     messages: int = 0
     payload_bytes: int = 0
 
 
 class Tallies(dict[type, Tally]):
-    """The tallies of one direction, by message class, each made when first needed.
+    """The tallies of one direction by message class, created on first use.
 
-    A class is found faster than its name; `counts` holds the same tallies by name.
+    Lookup by class is faster than by name; `counts` holds the same tallies by name.
     """
 
     __slots__ = ("_counts",)
@@ -81,14 +81,14 @@ class Tallies(dict[type, Tally]):
 
 
 class Driver(Protocol):
-    """What a node knows of whoever runs it, be it virtual time or an event loop."""
+    """A node's view of its driver: the simulator or the asyncio network."""
 
     seed: int
     on_record: OnRecord | None
 
     @property
     def tap(self) -> Tap | None:
-        """Is told of each message, while somebody watches."""
+        """The observer of every message; None if there is none."""
         ...
 
     def now(self) -> float:
@@ -97,23 +97,23 @@ class Driver(Protocol):
 
 
 class NodeTimer(msgspec.Struct, eq=False):
-    """A call that is to come: a node's own, or without one its driver's."""
+    """A scheduled callback of a node, or of the driver if the node is None."""
 
     _call: Callable[[], None] | None
     _node: Node | None
 
     @property
     def is_void(self) -> bool:
-        """Whether it can never come: it was cancelled, or its node is dead."""
+        """Whether it can never fire: it was canceled, or its node is dead."""
         node = self._node
         return self._call is None or (node is not None and node.state is NodeState.DEAD)
 
     def cancel(self) -> None:
-        """Make it not come; calling twice, or too late, does nothing."""
+        """Cancel the callback; does nothing if it has run or was canceled."""
         self._call = None
 
     def ring(self) -> None:
-        """Make the call, if it still is to come and its node can hear it."""
+        """Run the callback unless canceled; defer it while the node is paused."""
         call, node = self._call, self._node
         if call is None:
             return
@@ -127,23 +127,23 @@ class NodeTimer(msgspec.Struct, eq=False):
 
 
 class Node:
-    """One running node, as those see it who add, kill and count nodes.
+    """A running node: the handle used to pause, kill and inspect it.
 
     Attributes
     ----------
     name : str
         Its name, such as ``n07``.
     me : Contact
-        Its id and the address it listens at.
+        Its id and listening address.
     protocol : object
-        The protocol's instance; its public methods are the node's verbs.
+        The protocol instance, whose public methods users may call.
     state : NodeState
         Alive, paused or dead.
     pace, ahead_s : float
-        How fast its clock runs, and how many seconds it was ahead when the run began,
-        if it had always run like that; see `set_pace`.
+        The rate and offset of its clock, which reads ``pace * t + ahead_s`` at the
+        driver's time ``t``; see `set_pace`.
     sent, received : Tallies
-        The drivers' way into `counters`.
+        The drivers' fast access to `counters`.
     """
 
     __slots__ = (
@@ -156,9 +156,9 @@ class Node:
         self.protocol: Any = None
         self.state = NodeState.ALIVE
         self.pace, self.ahead_s = 1.0, 0.0
-        self.held_timers: list[NodeTimer] = []  # those that fell due in a pause
+        self.held_timers: list[NodeTimer] = []  # timers that expired during a pause
         self.sockets: tuple[Node, ...] = ()  # see `bind`
-        self.rng = seeded(driver.seed, name)  # its protocol's
+        self.rng = seeded(driver.seed, name)  # for its protocol
         self.fault_rng: Any = Late(driver.seed, name, "faults")  # for its packets
         self._counters = Counters()
         self.sent = Tallies(self._counters.sent)
@@ -166,21 +166,21 @@ class Node:
 
     @property
     def counters(self) -> Counters:
-        """What the node sent, received, refused and lost so far."""
+        """The messages that the node has sent, received, rejected and dropped."""
         return self._counters
 
     def kill(self) -> None:
-        """End at once, as after a power cut: no goodbye, and no timer rings."""
+        """Terminate at once, as in a power failure: no graceful leave, no timers."""
         self._end(abrupt=True)
 
     def stop(self) -> None:
-        """Let the protocol say goodbye, then end."""
+        """Let the protocol leave gracefully, then terminate."""
         if self.state is not NodeState.DEAD:
             self.guard(self.protocol.stop)
-            self._end(abrupt=False)  # unless it crashed on its way out
+            self._end(abrupt=False)  # unless it crashed while stopping
 
     def pause(self) -> None:
-        """Hear nothing and let no timer ring, until `resume`.
+        """Suspend message delivery and timers until `resume`.
 
         Raises
         ------
@@ -196,7 +196,7 @@ class Node:
             self._notify()
 
     def resume(self) -> None:
-        """Go on; a timer that fell due meanwhile rings once, late.
+        """Resume the node; timers that expired during the pause fire once, late.
 
         Raises
         ------
@@ -212,15 +212,15 @@ class Node:
             self._notify()
 
     def release(self) -> None:
-        """End the node if its protocol has `on_lifecycle`: the run is over."""
+        """At the end of the run, kill the node if its protocol has `on_lifecycle`."""
         if hasattr(self.protocol, "on_lifecycle"):
             self.kill()
 
     def bind(self, listen: Address, hear: Callable[[Address, bytes], None]) -> Socket:
-        """Open one more UDP socket, which pauses and ends with this node.
+        """Open an extra UDP socket that is paused and closed with this node.
 
-        The driver runs it as a node that no list names, so faults and the gate hold
-        for it as for any other.
+        The driver runs it as an unlisted node, so fault rules and the gate apply to it
+        as to any other node.
         """
         driver: Any = self._driver
         name = f"{self.name}/socket"
@@ -232,35 +232,35 @@ class Node:
         return socket
 
     def reseed(self, restarts: int) -> None:
-        """Draw other numbers than before a restart: peers remember the old nonces.
+        """Reseed the generator after a restart, since peers remember the old nonces.
 
-        What the protocol drew when it was constructed, such as a key, stays the same.
+        Values that the protocol drew in its constructor, such as a key, stay the same.
         """
         self.rng.seed(f"{self._driver.seed}/{self.name}/{restarts}")
 
     def set_pace(self, pace: float) -> None:
-        """Let its clock run `pace` times as fast from now on; it does not jump."""
+        """Set the rate of the node's clock to `pace`, without making the clock jump."""
         self.ahead_s += self._driver.now() * (self.pace - pace)
         self.pace = pace
 
     def emit(self, event: Event) -> None:
-        """Count an event and hand it, with time and place, to whoever watches."""
+        """Count an event and pass it to `on_record` with the time and node name."""
         self._counters.events += 1
         if self._driver.on_record is not None:
             self._driver.on_record(Record(self._driver.now(), self.name, event))
 
     def lose(self, peer: Address, data: bytes, reason: str) -> None:
-        """Count a message that never reached the wire, or its protocol."""
+        """Count and report a message dropped before it was sent or delivered."""
         self._counters.drop(reason)
         self.tell_lost(peer, data, reason)
 
     def refuse(self, peer: Address, data: bytes, reason: str) -> None:
-        """Count a message that did not decode or broke a rule."""
+        """Count and report a message that was malformed or violated the protocol."""
         self._counters.reject(reason)
         self.tell_lost(peer, data, reason)
 
     def tell_lost(self, peer: Address, data: bytes, reason: str) -> None:
-        """Tell whoever watches of a message that is lost here."""
+        """Report a message lost at this node to the tap, and to `on_unreachable`."""
         tap = self._driver.tap
         if tap is not None:
             tap.lost(self, peer, data, reason)
@@ -268,7 +268,7 @@ class Node:
             self.guard(self.protocol.on_unreachable, peer, data)
 
     def guard(self, call: Callable[..., None], *arguments: Any) -> None:
-        """Call into the protocol; what comes out of it harms no other node."""
+        """Call into the protocol; an exception affects only this node."""
         try:
             call(*arguments)
         except RemoteProtocolError as error:
@@ -277,14 +277,14 @@ class Node:
             self.crash(error)
 
     def crash(self, error: BaseException) -> None:
-        """Report an error that came out of the protocol, and end the node."""
+        """Report an exception raised by the protocol, and kill the node."""
         self.emit(Crashed.of(error))
         self.kill()
 
     def _end(self, *, abrupt: bool) -> None:
         if self.state is not NodeState.DEAD:
             if hasattr(self.protocol, "on_ending"):
-                self.protocol.on_ending()  # unguarded: a crash would end it again
+                self.protocol.on_ending()  # unguarded: a crash would re-enter `_end`
             self.state = NodeState.DEAD
             self._leave(abrupt=abrupt)
             for one in self.sockets:
@@ -302,7 +302,7 @@ class Node:
             raise LocalProtocolError(reason)
 
     def _leave(self, *, abrupt: bool) -> None:
-        """Give the address back; the driver's part of `kill` and `stop`."""
+        """Release the address; the driver's part of `kill` and `stop`."""
         raise NotImplementedError
 
     def _hold(self) -> None:
@@ -315,7 +315,7 @@ class Node:
 
 
 class Socket:
-    """A further UDP socket of a node, at `address`; it carries plain bytes."""
+    """An extra UDP socket of a node, bound to `address`; it carries raw bytes."""
 
     carrier = "datagram"
     codec = SimpleNamespace(encode=bytes, decode=bytes, max_bytes=MAX_DATAGRAM_BYTES)
@@ -327,7 +327,7 @@ class Socket:
         self.receive = partial(self._owner.guard, hear)
 
     def close(self) -> None:
-        """Give the address back."""
+        """Close the socket and release its address."""
         owner = self._owner
         for node in owner.sockets:
             if node.protocol is self:
@@ -336,7 +336,7 @@ class Socket:
 
 
 def seeded(*parts: object) -> random.Random:
-    """Return a generator for a purpose, the same in every process.
+    """Return a random generator seeded from `parts`, identical in every process.
 
     Examples
     --------
@@ -349,9 +349,9 @@ def seeded(*parts: object) -> random.Random:
 
 
 class Late:
-    """The generator that `seeded` returns, made when it is first asked for something.
+    """A lazy version of `seeded`: the generator is created on first use.
 
-    To make one takes longer than to send a message, and few nodes need all of theirs.
+    Creating one costs more than sending a message, and few nodes use all of theirs.
     """
 
     def __init__(self, *parts: object) -> None:
@@ -362,64 +362,64 @@ class Late:
         return seeded(*self._parts)
 
     def __getattr__(self, name: str) -> Any:
-        if name.startswith("_"):  # nobody asks a generator for that
+        if name.startswith("_"):  # private names are never delegated
             raise AttributeError(name)
         value = getattr(self._rng, name)
-        setattr(self, name, value)  # found at once from now on
+        setattr(self, name, value)  # cache it, to bypass __getattr__ next time
         return value
 
 
 def framing_of(protocol_class: Any) -> Framing:
-    """Return a protocol's own framing, or the usual one with its codec's bound."""
+    """Return a protocol's `framing`, or a length prefix limited by its codec."""
     own: Framing | None = getattr(protocol_class, "framing", None)
     return own or LengthPrefix(protocol_class.codec.max_bytes)
 
 
 class Counters(msgspec.Struct):
-    """The counters of one node; drivers keep them, everybody may read them."""
+    """The counters of one node; drivers update them, and any code may read them."""
 
     # By message class name, such as ``FindNode``
     sent: dict[str, Tally] = {}
     received: dict[str, Tally] = {}
-    # Messages that did not decode or broke a rule, by reason
+    # Messages that were malformed or violated the protocol, by reason
     rejected: dict[str, int] = {}
-    # Messages that never reached the protocol or the wire, by reason: a fault's
-    # verdict, a full socket buffer, a node that was paused or gone
+    # Messages that never reached the protocol or the wire, by reason: an injected
+    # fault, a full socket buffer, a paused or dead node
     dropped: dict[str, int] = {}
     events: int = 0  # events emitted
 
     def reject(self, reason: str) -> None:
-        """Count one message that did not decode or broke a rule."""
+        """Count one message that was malformed or violated the protocol."""
         self.rejected[reason] = self.rejected.get(reason, 0) + 1
 
     def drop(self, reason: str) -> None:
-        """Count one message that got lost on the way."""
+        """Count one message that was dropped in transit."""
         self.dropped[reason] = self.dropped.get(reason, 0) + 1
 
 
-# Taps: each message as a node sent it, heard it, or lost it, for whoever watches.
+# Taps: observers of every message that a node sends, receives or loses.
 #
-# A driver has an attribute `tap`. While that is None, watching costs one test a
-# message. A tap is called inside a node's turn: it notes what it needs and returns at
-# once. It never changes a message, draws a random number or raises.
+# While a driver's `tap` attribute is None, the overhead is one test per message. A tap
+# is called synchronously while the node runs: it must record what it needs and return
+# at once, and never change a message, draw a random number or raise.
 
 Way = Literal["sent", "heard", "lost"]
-"""What befell a message at the end that saw it."""
+"""What happened to a message at the node that observed it."""
 
 
 class Sighting(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """One message as one end saw it.
+    """One message, as observed at one node.
 
     Parameters
     ----------
     at_s : float
-        When, in seconds of the run.
+        Seconds since the run began.
     node : str
         Name of the node that saw it.
     peer : Address
-        The other end: who it went to, or came from.
+        The other end: the destination or the source.
     way : {"sent", "heard", "lost"}
-        Whether it left this node, arrived at it, or was lost here.
+        Whether the node sent, received or lost it.
     kind : str
         Name of the message's class; empty where the bytes were never decoded.
     data : bytes
@@ -438,23 +438,23 @@ class Sighting(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Tap(Protocol):
-    """What a driver tells, inside the node's turn, of each message."""
+    """An observer that a driver calls synchronously for each message."""
 
-    # Whether `sent` and `heard` are called. A driver asks before each message, so a tap
-    # that has seen enough for now costs a flood of messages next to nothing.
+    # Whether `sent` and `heard` are called. A driver checks these before each message,
+    # so a tap that has sampled enough adds almost no cost under heavy traffic.
     sends: bool
     hears: bool
 
     def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
-        """Hear that a node has sent a message; it may still be lost."""
+        """Observe a message that a node has sent; it may still be lost."""
         ...
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
-        """Hear that a message arrived and was decoded; its node hears it next."""
+        """Observe a decoded message just before its protocol receives it."""
         ...
 
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
-        """Hear that a message got lost at this node, on its way to or from `peer`."""
+        """Observe a message lost at this node, on its way to or from `peer`."""
         ...
 
 
@@ -463,11 +463,11 @@ _PATIENT = (100_000, 20, 1_000)
 
 @contextmanager
 def patient_collector() -> Iterator[None]:
-    """Let Python look for cyclic garbage more rarely inside the ``with`` block.
+    """Run the cyclic garbage collector less often inside the ``with`` block.
 
-    A thousand nodes are some million objects that live as long as the run, and what a
-    message leaves behind is freed at once by reference counting. With Python's usual
-    thresholds a quarter of the time would go into looking at the nodes again and again.
+    A thousand nodes are about a million objects that live as long as the run, while a
+    message's garbage is freed at once by reference counting. With Python's default
+    thresholds, a quarter of the time would be spent rescanning the nodes.
     """
     before = gc.get_threshold()
     gc.set_threshold(*_PATIENT)
@@ -478,14 +478,14 @@ def patient_collector() -> Iterator[None]:
 
 
 _START = (
-    # Our own p2pkit, also where another one is installed; but nothing else that lies
-    # beside it comes before the standard library.
+    # Import this copy of p2pkit even if another is installed, but do not let its
+    # sibling packages shadow the standard library.
     "import sys, typing; sys.path.insert(0, {root!r}); import p2pkit; "
     "sys.path.append(sys.path.pop(0)); from {module} import main; main()"
 )
 
 
 def command(module: str) -> list[str]:
-    """Return what starts `main` of a module of ours in a new interpreter."""
+    """Return the command that runs a p2pkit module's `main` in a new interpreter."""
     root = str(Path(__file__).parents[2])
     return [sys.executable, "-P", "-c", _START.format(root=root, module=module)]

@@ -21,7 +21,7 @@ from p2pkit.core.errors import brief
 from p2pkit.core.tables import FormatError, require_size, table_from
 
 WRAPPERS = ("topology", "body", "graph", "elements", "network")
-"""Keys under which a document keeps the graph itself."""
+"""Keys under which a document may nest the graph."""
 
 NODE_LISTS = ("nodes", "vertices", "hosts", "peers")
 EDGE_LISTS = ("edges", "links", "connections")
@@ -67,7 +67,7 @@ def edges_in_json(
 
 
 def _are_columns(value: Mapping[str, Any]) -> bool:
-    """Whether the keys are titles of equally long columns rather than nodes."""
+    """Return whether the keys are headers of equal-length columns, not node names."""
     if not all(isinstance(one, dict | list) for one in value.values()):
         return False
     listed = {str(name) for one in value.values() for name in one}
