@@ -1,6 +1,6 @@
-"""Keywords of file names and queries, folded as Gnutella servents fold them.
+"""Keywords of file names and queries, normalized as in Gnutella servents.
 
-Query routing works only if every servent makes the same words of a name: case and
+Query routing works only if every servent splits a name the same way: case and
 accents are dropped, and a word ends where the Unicode block changes.
 Source: the canonical form of gtk-gnutella, which follows LimeWire's.
 """
@@ -19,10 +19,10 @@ BLOCKS = (
     0x3040, 0x30A0, 0x3100, 0x3130, 0x31F0, 0x3400, 0x4E00, 0xA000, 0xAC00, 0xF900,
     0x10000, 0x20000,
 )  # fmt: skip
-"""Where the Unicode blocks of the common scripts begin."""
+"""First code points of the Unicode blocks of the common scripts."""
 
 KEPT_MARKS = (7, 8, 9)
-"""Combining classes that make another letter: nukta, kana voicing, virama."""
+"""Combining classes that change the letter: nukta, kana voicing, virama."""
 
 
 def words(text: str) -> frozenset[str]:

@@ -1,4 +1,4 @@
-"""A connection: select, Noise, select, yamux, and a select on every stream.
+"""A libp2p connection: Noise, yamux and streams, each negotiated by multistream.
 
 What it shows: each layer hands plain bytes to the next. Identify and ping are answered
 here; the messages of the application's protocol go to the caller.
@@ -18,12 +18,12 @@ from p2pkit.protocols.libp2p.noise import Handshake
 from p2pkit.protocols.libp2p.yamux import Stream, Yamux
 
 YAMUX, IDENTIFY, PING = "/yamux/1.0.0", "/ipfs/id/1.0.0", "/ipfs/ping/1.0.0"
-MAX_MESSAGE_BYTES = 4 << 20  # bitswap's bound
+MAX_MESSAGE_BYTES = 4 << 20  # bitswap's limit
 MAX_HELD_BYTES = 64 << 20  # in all streams of a connection, unread or unsent
 
 
 class Connection:
-    """One end; `protocols` are the versions of the application's, best first."""
+    """One end of a connection; `protocols` are the application's, preferred first."""
 
     def __init__(
         self, ctx: Context, remote: Address, identity: Identity,
@@ -31,7 +31,7 @@ class Connection:
     ) -> None:  # fmt: skip
         self.ctx, self.remote, self.protocols = ctx, remote, protocols
         self.is_dialer = is_dialer
-        self.listens_at = remote  # of a peer that dialed us, identify tells better
+        self.listens_at = remote  # if the peer dialed us, identify corrects this
         self.peer_id = ""  # known when all layers are up
         self._security = Negotiation(
             [NOISE], lambda said: ctx.send(remote, Select(said)), proposes=is_dialer
@@ -41,7 +41,7 @@ class Connection:
         self._yamux = Yamux(self._encrypt, is_dialer=is_dialer)
         self._dialogs: dict[Stream, Negotiation] = {}
         self._out: Stream | None = None  # carries the application's messages
-        self._unsent = bytearray()  # those that wait for it to be negotiated
+        self._unsent = bytearray()  # messages queued until it is negotiated
 
     @property
     def backlog_bytes(self) -> int:
@@ -49,7 +49,7 @@ class Connection:
 
     @property
     def is_receiving(self) -> bool:
-        """Whether a part of a message has come, and the rest has not."""
+        """Whether a message has been partly received."""
         return bool(self._plain) or any(stream.inbox for stream in self._dialogs)
 
     def send(self, message: bytes) -> None:
@@ -60,7 +60,7 @@ class Connection:
         self._flush()
 
     def receive(self, message: Select | Noise) -> list[bytes]:
-        """Take a message off the wire; return those of the application it completes."""
+        """Process a wire message; return the application messages it completes."""
         if isinstance(message, Select):
             self._on_select(message.protocol)
         elif self._handshake.steps:
@@ -134,7 +134,7 @@ class Connection:
         )
 
     def _on_identify(self, said: Fields) -> None:
-        """Believe the port alone: nobody may speak for another host."""
+        """Trust only the reported port: a peer must not name another host."""
         port = next(filter(None, map(tcp_port, said.blobs(2))), 0)
         if port and not self.is_dialer:
             self.listens_at = self.remote[0], port

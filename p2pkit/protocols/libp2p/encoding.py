@@ -1,4 +1,4 @@
-"""Varints, protobuf fields and base 58: what libp2p and IPFS write everything in.
+"""Varints, protobuf fields and base 58: the basic encodings of libp2p and IPFS.
 
 What it shows: a protobuf message is a list of numbered fields. We write them in the
 order given, as no protobuf library does: dag-pb puts field 2 before field 1, and any
@@ -19,7 +19,7 @@ BASE58 = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
 
 
 def varint(number: int) -> bytes:
-    """Return a number in groups of 7 bits, lowest first; bit 8 says that more follow.
+    """Encode a number in 7-bit groups, lowest first; bit 8 means that more follow.
 
     >>> varint(1).hex(), varint(300).hex()
     ('01', 'ac02')
@@ -33,7 +33,7 @@ def varint(number: int) -> bytes:
 
 
 def read_varint(data: bytes | bytearray, at: int = 0) -> tuple[int, int]:
-    """Return the number that starts at `at`, and where it ends."""
+    """Decode the varint at offset `at`; return its value and end offset."""
     number = 0
     for count, byte in enumerate(data[at : at + MAX_VARINT_BYTES]):
         number |= (byte & 0x7F) << 7 * count
@@ -43,12 +43,12 @@ def read_varint(data: bytes | bytearray, at: int = 0) -> tuple[int, int]:
 
 
 def prefixed(data: bytes) -> bytes:
-    """Return `data` behind its length."""
+    """Return `data` prefixed with its length as a varint."""
     return varint(len(data)) + data
 
 
 def take_prefixed(buffer: bytearray, max_bytes: int) -> Iterator[bytes]:
-    """Take complete messages off the front of `buffer`, one for each step."""
+    """Remove and yield complete length-prefixed messages from `buffer`, lazily."""
     while len(buffer) >= MAX_VARINT_BYTES or any(byte < 0x80 for byte in buffer):
         length, start = read_varint(buffer)
         if length > max_bytes:
@@ -61,7 +61,7 @@ def take_prefixed(buffer: bytearray, max_bytes: int) -> Iterator[bytes]:
 
 
 def protobuf(*fields: tuple[int, int | bytes | None]) -> bytes:
-    """Return the message of these fields; those that are None are left out."""
+    """Encode (number, value) fields as a protobuf message, omitting None values."""
     parts: list[bytes] = []
     for number, value in fields:
         if isinstance(value, int):
@@ -72,7 +72,7 @@ def protobuf(*fields: tuple[int, int | bytes | None]) -> bytes:
 
 
 class Fields:
-    """A protobuf message as read; a field that is absent is 0 or empty.
+    """A decoded protobuf message; absent fields read as 0 or empty.
 
     >>> fields = Fields(protobuf((1, 150), (2, b"a"), (2, b"b")))
     >>> fields.number(1), fields.blobs(2), fields.blob(3)
@@ -110,7 +110,7 @@ class Fields:
         return self._blobs.get(field, [])
 
     def numbers(self, field: int) -> list[int]:
-        """Return a repeated number, which a writer may have packed into a blob."""
+        """Return the values of a repeated varint field, packed or not."""
         found = list(self._numbers.get(field, ()))
         packed, at = b"".join(self.blobs(field)), 0
         while at < len(packed):
@@ -128,7 +128,7 @@ def to_base58(data: bytes) -> str:
 
 
 def from_digits(text: str, alphabet: str = BASE58) -> bytes:
-    """Return the bytes of a number; raise `ValueError` for a foreign digit."""
+    """Decode digits in `alphabet` to bytes; raise `ValueError` for an invalid one."""
     number = 0
     for digit in text:
         number = number * len(alphabet) + alphabet.index(digit)

@@ -1,9 +1,9 @@
-"""A host: the connections of one node, by the id of the peer at the other end.
+"""A libp2p host: the connections of one node, indexed by peer id.
 
-What it shows: an address says where to look, and the handshake who was found there.
-Two peers that dial each other have two connections, and are one neighbor all the same.
+What it shows: an address says where to dial; the handshake proves who answered. Two
+peers that dial each other have two connections but count as one neighbor.
 Source: libp2p specifications, "Connection Establishment".
-Read next: ``ipfs/bitswap.py``, which is spoken over it.
+Read next: ``ipfs/bitswap.py``, which runs on top of it.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ HANDSHAKE_S = 15.0
 
 
 class Host:
-    """Dials and accepts; `on_up` and `on_down` hear the ids of who comes and goes."""
+    """A dialer and listener that reports peer ids to `on_up` and `on_down`."""
 
     def __init__(
         self,
@@ -38,7 +38,7 @@ class Host:
         self._dials: dict[Address, list[tuple[Multiaddress, Operation[str]]]] = {}
 
     def dial(self, to: Multiaddress) -> Operation[str]:
-        """Connect, unless we are connected; the result is the peer's id."""
+        """Connect unless already connected; resolves to the peer id."""
         operation: Operation[str] = Operation("connect")
         self._dials.setdefault(to.address, []).append((to, operation))
         connection = self._connections.get(to.address)
@@ -49,7 +49,7 @@ class Host:
         return operation
 
     def sending(self) -> set[str]:
-        """Return the peers that are in the middle of a message to us."""
+        """Return the peers from which a message has been partly received."""
         known = (one for one in self._connections.values() if one.peer_id)
         return {one.peer_id for one in known if one.is_receiving}
 
@@ -75,7 +75,7 @@ class Host:
             self.on_down(gone.peer_id)
 
     def receive(self, remote: Address, said: Select | Noise) -> tuple[str, list[bytes]]:
-        """Return who has spoken, if that is known, and the application's messages."""
+        """Return the sender's peer id, if known, and the application messages."""
         if (connection := self._connections.get(remote)) is None:
             return "", []
         was_up = bool(connection.peer_id)

@@ -31,8 +31,8 @@ from p2pkit.protocols.libp2p.encoding import (
     to_base58,
 )
 
-ED25519, SECP256K1 = 1, 2  # the other two kinds, RSA and ECDSA, come in DER
-MAX_INLINE_BYTES = 42  # a key up to this length is its own id
+ED25519, SECP256K1 = 1, 2  # the other two key types, RSA and ECDSA, are in DER
+MAX_INLINE_BYTES = 42  # keys up to this length are inlined in the peer id
 KEY_CID = b"\x01\x72"  # version 1, codec libp2p-key
 IP4, IP6, TCP = b"\x04", b"\x29", b"\x06"
 
@@ -40,7 +40,7 @@ _TEXT = re.compile(r"/ip[46]/([^/]+)/tcp/(\d+)(?:/(?:p2p|ipfs)/(\w+))?/?")
 
 
 class Identity:
-    """Our own key, an Ed25519 one made of 32 secret bytes."""
+    """The local node's Ed25519 key pair, derived from a 32-byte secret."""
 
     def __init__(self, secret: bytes) -> None:
         key = ed25519.Ed25519PrivateKey.from_private_bytes(secret)
@@ -57,11 +57,11 @@ def peer_id(public: bytes) -> str:
 
 
 def read_peer_id(text: str) -> str:
-    """Return a peer id in base 58; it may also be written as a CID of a libp2p key."""
+    """Convert a peer id, in base 58 or as the CID of a libp2p key, to base 58."""
     if not text or text.startswith(("Qm", "1")):
         return text
     base, rest, data = text[0].lower(), text[1:], b""
-    with suppress(ValueError):  # refused below
+    with suppress(ValueError):  # rejected below
         if base == "b":
             data = b32decode(rest + "=" * (-len(rest) % 8), casefold=True)
         elif base == "k":
@@ -77,7 +77,7 @@ def read_peer_id(text: str) -> str:
 
 
 def verify(public: bytes, signature: bytes, data: bytes) -> None:
-    """Raise `RemoteProtocolError` unless the owner of a key has signed `data`."""
+    """Raise `RemoteProtocolError` unless the signature of `data` is valid."""
     try:
         match _load(Fields(public)):
             case ed25519.Ed25519PublicKey() as key:
@@ -102,7 +102,7 @@ def _load(key: Fields) -> object:
 
 
 class Multiaddress(NamedTuple):
-    """Where a peer listens, and who must answer there; anybody, if that is empty.
+    """A peer's listen address and expected peer id; an empty id matches any peer.
 
     >>> print(Multiaddress.parse("[::1]:4001"))
     /ip6/::1/tcp/4001
@@ -113,7 +113,7 @@ class Multiaddress(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        """Read ``/ip4/HOST/tcp/PORT/p2p/ID``, or ``HOST:PORT``."""
+        """Parse ``/ip4/HOST/tcp/PORT/p2p/ID`` or ``HOST:PORT``."""
         if "/" not in text:
             return cls(parse_address(text.strip()))
         if not (found := _TEXT.fullmatch(text.strip())):

@@ -1,4 +1,4 @@
-"""Multistream-select: one side proposes protocols until the other repeats one.
+"""Multistream-select: one side proposes protocols until the other echoes one.
 
 What it shows: the same small dialog picks the encryption, then the multiplexer, then
 the protocol of every stream. Only the first is in the clear, so a capture of libp2p has
@@ -20,13 +20,13 @@ MAX_LINE_BYTES = 1024
 
 
 class Select(Message, frozen=True):
-    """A line of the negotiation before there is encryption."""
+    """A plaintext negotiation line, sent before encryption starts."""
 
     protocol: str
 
 
 class Noise(Message, frozen=True):
-    """A step of the handshake, or ciphertext."""
+    """A Noise handshake message or an encrypted frame."""
 
     data: bytes
 
@@ -36,7 +36,7 @@ def line(protocol: str) -> bytes:
 
 
 class Negotiation:
-    """One side of the dialog; `protocols` are those it speaks, best first."""
+    """One side of a negotiation; `protocols` are those supported, preferred first."""
 
     def __init__(
         self, protocols: Sequence[str], say: Callable[[str], None], *, proposes: bool
@@ -68,7 +68,7 @@ class Negotiation:
                 self.say(self.protocols[0])
 
     def read(self, buffer: bytearray) -> str:
-        """Hear lines until there is agreement, and return it; what follows stays."""
+        """Consume lines until a protocol is agreed and return it; leave the rest."""
         lines = take_prefixed(buffer, MAX_LINE_BYTES)
         while not self.agreed and (said := next(lines, None)) is not None:
             self.hear(said.decode("latin-1").removesuffix("\n"))
@@ -76,7 +76,7 @@ class Negotiation:
 
 
 class Libp2pCodec:
-    """A line follows a length of one byte, Noise one of two: never do both fit."""
+    """The codec for lines (1-byte length) and Noise frames (2); no data fits both."""
 
     max_bytes = 2 + 0xFFFF
 
@@ -94,7 +94,7 @@ class Libp2pCodec:
 
 
 class Libp2pFraming:
-    """Lines up to the one that says ``/noise``, then frames."""
+    """Stream framing: negotiation lines up to ``/noise``, then Noise frames."""
 
     def __init__(self) -> None:
         self._length_bytes = 1

@@ -33,7 +33,7 @@ MAX_PLAIN_BYTES = 0xFFFF - TAG_BYTES
 
 
 class Cipher:
-    """A key and a count of its uses, so no message can be dropped or replayed."""
+    """A key and a nonce counter, so dropped or replayed messages are detected."""
 
     def __init__(self, key: bytes) -> None:
         self._aead, self._count = ChaCha20Poly1305(key), -1
@@ -53,17 +53,17 @@ class Cipher:
 
 
 class Handshake:
-    """One side; the dialer writes first, and they take turns while `steps` are left."""
+    """One side of the handshake; the dialer starts, and turns follow `steps`."""
 
     def __init__(self, identity: Identity, rng: Rng, *, is_dialer: bool) -> None:
         self.identity, self.is_dialer = identity, is_dialer
         self.steps = list(PATTERN)
-        self.peer_id = ""  # of the other side, once it is proven
+        self.peer_id = ""  # the remote peer's, once authenticated
         new_key = x25519.X25519PrivateKey.from_private_bytes
         self._ours = {name: new_key(rng.randbytes(KEY_BYTES)) for name in "es"}
         self._theirs: dict[str, bytes] = {}
-        self._chain = NAME  # all secrets so far
-        self._hash = sha256(NAME).digest()  # all that was said so far
+        self._chain = NAME  # chaining key: mixes all secrets so far
+        self._hash = sha256(NAME).digest()  # hash of the transcript so far
         self._cipher: Cipher | None = None
 
     def write(self) -> bytes:
@@ -92,7 +92,7 @@ class Handshake:
             self.peer_id = peer_id(proof.blob(1))
 
     def split(self) -> tuple[Cipher, Cipher]:
-        """Return the ciphers for what we send and for what we receive."""
+        """Return the ciphers for sending and for receiving."""
         first, second = map(Cipher, _hkdf(self._chain, b""))
         return (first, second) if self.is_dialer else (second, first)
 

@@ -1,4 +1,4 @@
-"""Yamux: many streams in one connection, each with a window of its own.
+"""Yamux: many streams in one connection, each with its own window.
 
 What it shows: flow control. A stream sends as many bytes as its reader has granted, so
 a slow reader holds up no other stream. A peer may grant more than our socket's queue
@@ -21,7 +21,7 @@ DATA, WINDOW_UPDATE, PING, GO_AWAY = range(4)
 SYN, ACK, FIN, RST = 1, 2, 4, 8
 
 FIRST_WINDOW_BYTES = 256 << 10  # fixed by the specification
-WINDOW_BYTES = 4 << 20  # what we grant a stream that is in use
+WINDOW_BYTES = 4 << 20  # the window granted to an active stream
 FRAME_BYTES = MAX_PLAIN_BYTES - HEADER.size
 PING_EVERY_BYTES, MAX_PINGS = 1 << 20, 3  # below the drivers' write queue of 4 MiB
 MAX_STREAMS = 256
@@ -34,13 +34,13 @@ class Stream:
     outbox: bytearray = field(default_factory=bytearray)
     may_send: int = FIRST_WINDOW_BYTES
     may_receive: int = FIRST_WINDOW_BYTES
-    is_closing: bool = False  # FIN is to follow what is in the outbox
+    is_closing: bool = False  # send FIN once the outbox is empty
     sent_fin: bool = False
     got_fin: bool = False
 
 
 class Yamux:
-    """One end; its user fills outboxes, empties inboxes and calls `flush`."""
+    """One end of a session; callers fill outboxes, drain inboxes and call `flush`."""
 
     def __init__(self, write: Callable[[bytes], None], *, is_dialer: bool) -> None:
         self.streams: dict[int, Stream] = {}
@@ -55,7 +55,7 @@ class Yamux:
         return stream
 
     def read(self, buffer: bytearray) -> Iterator[Stream]:
-        """Take complete frames off `buffer`; yield each stream that has news."""
+        """Consume complete frames from `buffer`; yield the streams they update."""
         while len(buffer) >= HEADER.size:
             version, kind, flags, number, length = HEADER.unpack_from(buffer)
             end = HEADER.size + (length if kind == DATA else 0)
@@ -76,7 +76,7 @@ class Yamux:
                 yield stream
 
     def flush(self) -> None:
-        """Send what the windows allow, and forget streams that both have closed."""
+        """Send what the windows allow, and remove streams closed by both sides."""
         for stream in list(self.streams.values()):
             while stream.outbox and stream.may_send and self._has_room():
                 self._send_data(stream)

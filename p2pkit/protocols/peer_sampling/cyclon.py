@@ -5,7 +5,7 @@ are moved and not copied, so each node stays known to about as many others as it
 and the overlay is nearly a random graph that never stops changing.
 Source: S. Voulgaris, D. Gavidia, M. van Steen, "CYCLON: inexpensive membership
 management for unstructured P2P overlays", J. Network and Systems Management 13 (2005).
-Differs: whoever has room for a newcomer gives its own entry.
+Differs: a node with an empty slot sends a joining node its own entry.
 Read next: ``random_walk.py``.
 """
 
@@ -51,7 +51,7 @@ class Cyclon(Protocol):
     """A Cyclon node: peer sampling by shuffling a partial view."""
 
     codec: ClassVar[MsgpackCodec] = MsgpackCodec(*m.MESSAGES, max_bytes=m.MAX_BYTES)
-    topology = None  # it finds the others by itself
+    topology = None  # nodes discover their peers themselves
     Config = CyclonConfig
 
     def __init__(self, ctx: Context, config: CyclonConfig | None = None) -> None:
@@ -74,12 +74,12 @@ class Cyclon(Protocol):
         self._handlers[type(message)](sender, message)
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
-        """Join through one of these; resolves to the peers in the view."""
+        """Join through one of `contacts`; resolves to the size of the view."""
         self._again()
         return self.introducing.start([*contacts, *self.remembered])
 
     def maintain(self) -> Operation[int]:
-        """Shuffle once; resolves to the peers in the view."""
+        """Shuffle once; resolves to the size of the view."""
         operation: Operation[int] = Operation("maintain")
         self.shuffle(lambda: operation.finish(len(self.view)))
         return operation
@@ -119,11 +119,11 @@ class Cyclon(Protocol):
         return self.view.save()
 
     def restore(self, saved: bytes) -> None:
-        """Load what `save` returned: peers to be introduced by."""
+        """Load the peers saved by `save`, to use as introducers."""
         self.remembered = AgingView.restore(saved)
 
     def stop(self) -> None:
-        """Cancel the timers; others forget us as our entries grow old."""
+        """Cancel the timers; our entries age out of other nodes' views."""
         self.requests.stop()
         self.walks.stop()
         if self._timer is not None:
@@ -147,7 +147,7 @@ class Cyclon(Protocol):
         if len(entries) > self.config.shuffle:
             raise RemoteProtocolError("oversized shuffle")
 
-    def _again(self) -> None:  # up to a tenth sooner, so that none is in step
+    def _again(self) -> None:  # up to 10% early, so nodes do not synchronize
         delay_s = self.config.period_s * (1.0 - 0.1 * self.ctx.rng.random())
         self._timer = self.ctx.after(delay_s, self._on_period)
 
@@ -157,10 +157,10 @@ class Cyclon(Protocol):
 
 
 class AgingView:
-    """Ages in shuffles, by peer; never ourselves and nobody twice.
+    """A partial view: each peer's age in shuffles, without duplicates or this node.
 
-    An entry is not a fact about a peer but a memory of it. Memories that nobody renews
-    are used up, so the dead vanish from all views without being declared so.
+    An entry does not prove that its peer is alive. Entries that are not refreshed age
+    out, so dead nodes vanish from all views without a failure detector.
     """
 
     def __init__(self, own: Address, limit: int, rng: Rng) -> None:
@@ -172,18 +172,18 @@ class AgingView:
 
     @property
     def full(self) -> bool:
-        """Whether there is no room."""
+        """Whether the view has no empty slot."""
         return len(self.ages) >= self.limit
 
     def pop_oldest(self) -> Address | None:
-        """Take out the oldest entry and return its peer; None if there is none."""
+        """Remove the oldest entry and return its peer; None if the view is empty."""
         peer = max(self.ages, key=self.ages.__getitem__, default=None)
         if peer is not None:
             del self.ages[peer]
         return peer
 
     def grow_old(self) -> None:
-        """Let every entry be one shuffle older."""
+        """Increase the age of every entry by one."""
         for peer in self.ages:
             self.ages[peer] += 1
 
@@ -198,7 +198,7 @@ class AgingView:
         return self.rng.sample(entries, min(count, len(entries)))
 
     def swap(self, peer: Address) -> Entry | None:
-        """Put a new entry in the place of a random one, and return that one."""
+        """Add `peer`; if the view is full, evict a random entry and return it."""
         if peer in self.ages or peer == self.own:
             return None
         chosen = self.random() if self.full else None
@@ -207,7 +207,7 @@ class AgingView:
         return replaced
 
     def take(self, entries: Iterable[Entry], sent: Iterable[Entry]) -> None:
-        """Keep what is new: in free places first, then in those of what was sent."""
+        """Merge new entries: fill empty slots first, then replace those in `sent`."""
         gone = [peer for peer, _ in sent]
         for peer, age in entries:
             if peer == self.own or peer in self.ages:
@@ -223,9 +223,9 @@ class AgingView:
 
     @staticmethod
     def restore(saved: bytes) -> list[Address]:
-        """Return the peers that `save` wrote down.
+        """Decode the peers saved by `save`.
 
-        Raises `LocalProtocolError` if the bytes are not what `save` makes.
+        Raises `LocalProtocolError` if the data is not in that format.
         """
         try:
             peers: list[Address] = msgspec.json.decode(saved, type=list[PeerAddress])
@@ -236,20 +236,20 @@ class AgingView:
 
 
 class Introducing:
-    """How one node gets in, and brings others in.
+    """The join procedure, for both the joining node and the introducer.
 
-    A newcomer takes places in the views of random nodes, and gets the entries that
-    stood there. So as many entries as before point to each node, and the newcomer is
-    known to as many nodes as it knows (section 3.2 of the paper).
+    A joining node replaces entries in the views of random nodes, and receives the
+    replaced entries. So every node's in-degree is unchanged, and the new node's
+    in-degree equals its out-degree (section 3.2 of the paper).
     """
 
     def __init__(self, node: Cyclon) -> None:
         self.node, self.ctx, self.config = node, node.ctx, node.config
-        self.taken = 0  # newcomers since our last shuffle
-        self.contacts: list[Address] = []  # known beforehand: where to come back to
+        self.taken = 0  # joins accepted since our last shuffle
+        self.contacts: list[Address] = []  # bootstrap contacts, kept for rejoining
         self.operation: Operation[int] | None = None
         self._left: list[Address] = []
-        self._expected = 0  # entries that our own walks may still bring
+        self._expected = 0  # entries still expected from our join walks
 
     def handlers(self) -> dict[type, Callable[[Address, Any], None]]:
         return {
@@ -259,7 +259,7 @@ class Introducing:
         }
 
     def start(self, contacts: Sequence[Address]) -> Operation[int]:
-        """Ask one contact after the other to introduce us."""
+        """Ask the contacts in turn to introduce this node."""
         operation: Operation[int] = Operation("bootstrap", began_s=self.ctx.now())
         known = dict.fromkeys(contacts)
         known.pop(self.ctx.me.address, None)
@@ -271,13 +271,13 @@ class Introducing:
         return operation
 
     def again(self) -> None:
-        """Begin once more with all contacts."""
+        """Restart the join with all contacts, unless some are still untried."""
         if not self._left:
             self._left = list(self.contacts)
             self._next()
 
     def on_introduce(self, newcomer: Address, message: Introduce) -> None:
-        """Send a walk for each place in a view; without peers we are its end."""
+        """Start one random walk per view slot; with no peers, the walks end here."""
         self.taken += 1
         if self.taken > self.config.max_joins:
             raise RemoteProtocolError("too many joins")
@@ -286,13 +286,13 @@ class Introducing:
             self._pass_on(Newcomer(newcomer, self.config.walk_hops))
 
     def on_newcomer(self, _: Address, message: Newcomer) -> None:
-        """Pass a newcomer on; where its walk ends, make room for it."""
+        """Forward a join walk; at its end, add the new node to the view."""
         if message.ttl > self.config.walk_hops:
             raise RemoteProtocolError("walk longer than any of ours")
         self._pass_on(message)
 
     def on_welcome(self, _: Address, message: Welcome) -> None:
-        """Take the entry whose place we took."""
+        """Add the entry that this node replaced in another node's view."""
         if self._expected <= 0:
             raise RemoteProtocolError("answer to no question")
         self._expected -= 1
@@ -322,7 +322,7 @@ class Introducing:
             operation.fail(PeerUnreachable(reason))
 
     def _on_introduced(self, _: Introduced) -> None:
-        """Wait for the walks; should they all be lost, another contact may help."""
+        """Wait for the walks; if all are lost, try the next contact."""
         self.ctx.after(self.config.timeout_s, self._on_patience_ended)
 
     def _on_patience_ended(self) -> None:

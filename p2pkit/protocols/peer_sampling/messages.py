@@ -9,7 +9,7 @@ from msgspec import Meta
 from p2pkit.core import Message, Settings
 
 MAX_BYTES = 4096
-"""64 entries with IPv6 addresses; 8 of IPv4 take 200."""
+"""Enough for 64 entries with IPv6 addresses; 8 IPv4 entries take 200 bytes."""
 
 PeerAddress = tuple[
     Annotated[str, Meta(max_length=45)], Annotated[int, Meta(ge=1, le=65_535)]
@@ -21,46 +21,46 @@ Ttl = Annotated[int, Meta(ge=0, le=64)]
 
 
 class Introduce(Message, frozen=True):
-    """Make me known: walks from you bring my address to random nodes."""
+    """A join request: the introducer starts random walks with the sender's address."""
 
     tid: Tid
 
 
 class Introduced(Message, frozen=True):
-    """The walks are on their way."""
+    """The reply to `Introduce`: the random walks have started."""
 
     tid: Tid
 
 
 class Newcomer(Message, frozen=True):
-    """A newcomer on a random walk to whoever is to make room for it."""
+    """A join walk: the node where it ends adds `newcomer` to its view."""
 
     newcomer: PeerAddress
     ttl: Ttl
 
 
 class Welcome(Message, frozen=True):
-    """The entry that the newcomer replaced, for the newcomer to have."""
+    """The entry that a joining node replaced, sent to it for its own view."""
 
     entry: Entry
 
 
 class Exchange(Message, frozen=True):
-    """Entries of ours, ourselves first, against some of yours."""
+    """A shuffle request: a subset of the sender's view, its own entry first."""
 
     tid: Tid
     entries: Entries
 
 
 class ExchangeReply(Message, frozen=True):
-    """Entries in return."""
+    """A shuffle reply: a subset of the responder's view."""
 
     tid: Tid
     entries: Entries
 
 
 class Sample(Message, frozen=True):
-    """A walk of `origin`: whoever it ends at says that it was reached."""
+    """A sampling walk: the node where it ends replies to `origin`."""
 
     tid: Tid
     origin: PeerAddress
@@ -68,7 +68,7 @@ class Sample(Message, frozen=True):
 
 
 class Sampled(Message, frozen=True):
-    """The walk has ended at me."""
+    """The reply from the node where a sampling walk ended."""
 
     tid: Tid
 
@@ -86,21 +86,20 @@ class CyclonConfig(Settings, frozen=True, kw_only=True):
     Parameters
     ----------
     view, shuffle : int
-        Peers in the view (c: 20 or 50 in the paper) and in one shuffle (l: 8 there,
-        less than c); at most 64, so that a shuffle fits one datagram.
+        View size (c: 20 or 50 in the paper) and shuffle length (l: 8 there, less than
+        c); at most 64, so that a shuffle fits one datagram.
     period_s : float
-        Seconds between shuffles. The paper counts cycles; this is ours.
+        Seconds between shuffles; our choice, since the paper counts cycles.
     walk_hops : int
-        Hops of the walks that bring newcomers and samples to random nodes; as long
-        as paths are on average is enough (paper 3.2).
+        Length of the random walks for joining and sampling; the average path length is
+        enough (paper 3.2).
     resend_s, timeout_s : float
-        A shuffle that is not answered goes out again after `resend_s`, and its peer
-        has been forgotten when `timeout_s` have passed.
+        An unanswered shuffle is resent after `resend_s`, and its peer is given up after
+        `timeout_s`.
     max_joins : int
-        Newcomers introduced between two shuffles: each costs as many walks as the
-        view has places.
+        Maximum joins accepted between two shuffles; each costs one walk per view slot.
     max_samples : int
-        Walks of ours that may be under way.
+        Maximum sampling walks that a node may have in progress.
     """
 
     view: Annotated[int, Meta(ge=1, le=1_000)] = 20

@@ -1,7 +1,7 @@
-"""Random walks: a random node of the whole overlay, found by asking neighbors alone.
+"""Random walks: sampling the whole overlay while contacting only neighbors.
 
 What it shows: after a few hops a walk has forgotten where it began. It ends at each
-node in proportion to how many views that node stands in, and Cyclon keeps this nearly
+node in proportion to the node's in-degree, and Cyclon keeps this nearly
 the same for all; on an overlay with hubs the hubs would be drawn far more often.
 Source: L. Lovasz, "Random walks on graphs", 1993, section 1; "CYCLON" (2005), 3.2.
 """
@@ -27,7 +27,7 @@ TID_BYTES = 4
 
 
 class Batch:
-    """Walks that were begun together: what they have found, and who waits for it."""
+    """Random walks started together, with their results and pending operation."""
 
     def __init__(self, operation: Operation[list[Address]], wanted: int) -> None:
         self.operation, self.wanted = operation, wanted
@@ -37,7 +37,7 @@ class Batch:
 
 
 class RandomWalks:
-    """The walks of one node: its own, and those that come by."""
+    """The sampling walks that one node starts or forwards."""
 
     def __init__(self, node: Cyclon) -> None:
         self.node, self.ctx, self.config = node, node.ctx, node.config
@@ -47,7 +47,7 @@ class RandomWalks:
         return {Sample: self.on_sample, Sampled: self.on_sampled}
 
     def sample(self, count: int) -> Operation[list[Address]]:
-        """Start `count` walks; ends when all have ended, or with those in time."""
+        """Start `count` walks; resolves to the nodes reached before the timeout."""
         if not 1 <= count <= self.config.max_samples - len(self._open):
             reason = (
                 f"{count} walks are too few, or too many with {len(self._open)} under "
@@ -61,7 +61,7 @@ class RandomWalks:
         return batch.operation
 
     def on_sample(self, _: Address, message: Sample) -> None:
-        """Pass a walk on, but not to where it began; at its end say so there."""
+        """Forward a walk, never to its origin; at its end, reply to the origin."""
         if message.ttl > self.config.walk_hops:
             raise RemoteProtocolError("walk longer than any of ours")
         peer = self.node.view.random(without=(message.origin,)) if message.ttl else None
@@ -71,7 +71,7 @@ class RandomWalks:
             self.ctx.send(peer, Sample(message.tid, message.origin, message.ttl - 1))
 
     def on_sampled(self, sender: Address, message: Sampled) -> None:
-        """Count who was reached."""
+        """Record the node at which a walk ended."""
         batch = self._open.pop(message.tid, None)
         if batch is None:
             raise RemoteProtocolError("answer to no question")

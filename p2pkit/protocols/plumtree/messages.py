@@ -1,7 +1,7 @@
-"""Messages of Plumtree: payloads along the tree, announcements beside it.
+"""Messages of Plumtree: payloads on eager links, announcements on lazy links.
 
 Source: J. Leitao, J. Pereira, L. Rodrigues, "Epidemic Broadcast Trees", SRDS 2007,
-algorithms 1 and 2. Differs: each names its topic, for there is a tree a topic.
+algorithms 1 and 2. Differs: each has a topic, with one tree per topic.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ Hops = Annotated[int, Meta(ge=0, le=MOST_HOPS)]
 
 
 class Gossip(Message, frozen=True):
-    """The payload; `hops` counts the links it has crossed with this one."""
+    """A payload; `hops` counts the links it has crossed, including this one."""
 
     topic: Topic
     nonce: Annotated[bytes, Meta(max_length=NONCE_BYTES)]
@@ -41,7 +41,7 @@ class Gossip(Message, frozen=True):
 
 
 class IHave(Message, frozen=True):
-    """Messages we have, each with the hops it would have at you."""
+    """An announcement of message ids, each with its hop count at the receiver."""
 
     topic: Topic
     news: Annotated[
@@ -51,20 +51,20 @@ class IHave(Message, frozen=True):
 
 
 class Graft(Message, frozen=True):
-    """Send me what you hear from now on, and the message I miss, if one is named."""
+    """A request to make the link eager and to resend `missing`, if given."""
 
     topic: Topic
     missing: MessageId | None = None
 
 
 class Prune(Message, frozen=True):
-    """Announce to me what you hear, and do not send it."""
+    """A request to make the link lazy: announcements only, no payloads."""
 
     topic: Topic
 
 
 class Leave(Message, frozen=True):
-    """Neither send nor announce this topic to me: nobody behind me wants it."""
+    """A request to stop a topic entirely: no node downstream subscribes to it."""
 
     topic: Topic
 
@@ -80,25 +80,25 @@ class PlumtreeConfig(HyParViewConfig, frozen=True, kw_only=True):
     Parameters
     ----------
     announce_s : float
-        How long announcements are gathered before they go to a lazy peer.
+        How long announcements are batched before they are sent to a lazy peer.
     graft_s, regraft_s : float
-        How long a message that was announced may be missing until the announcer is
-        asked for it, and until the next announcer is (the paper's two timers, whose
-        lengths it leaves open): the first has to exceed the time that the tree takes.
+        How long to wait for an announced message before asking the first announcer, and
+        each further one (the paper's two timers, whose values it leaves open). The
+        first must exceed the delivery time along the tree.
     optimize_hops : int
-        How many hops shorter a lazy path must be to take the place of the tree's
-        (paper 3.8); 0 leaves the tree as it grew.
+        How many hops shorter a lazy path must be to replace the eager one (paper 3.8);
+        0 disables this optimization.
     away_s : float
-        How long a node that left a topic gets none of it; then it is asked again by
-        a flood, for links may have changed (RFC 1075 calls it the life of a prune).
+        How long a node that left a topic is sent none of it; then it is flooded again,
+        since links may have changed (the prune lifetime of RFC 1075).
     max_topics : int
-        Topics that a node keeps a tree for; news on further ones is refused.
+        Maximum topics with a tree; messages on further topics are rejected.
     max_missing : int
-        Messages announced and not yet here, and announcers kept for each.
+        Maximum messages announced but not received, and announcers kept for each.
     recall_s : float
-        For how long a message is announced to neighbors that are new.
+        How long after its arrival a message is announced to new neighbors.
     keep_bytes : int
-        Payloads kept for those who will ask for them, in bytes altogether.
+        Total size of the payloads cached for answering grafts.
     """
 
     announce_s: Seconds = 0.1
@@ -112,11 +112,11 @@ class PlumtreeConfig(HyParViewConfig, frozen=True, kw_only=True):
     keep_bytes: Count = 4 << 20
 
 
-# Missing messages: announced by somebody, and not here in time.
+# Missing messages: announced by a peer but not received in time.
 #
-# What it shows: an announcement is a promise and an alarm. If the payload does not come
-# along the tree before our patience ends, the tree is broken, and whoever announced it
-# is grafted into it; if that one fails, the next.
+# What it shows: announcements detect a broken tree. If the payload does not arrive
+# along the tree before a timeout, the link to the first announcer is grafted into the
+# tree; if that fails too, the link to the next.
 # Source: J. Leitao, J. Pereira, L. Rodrigues, "Epidemic Broadcast Trees", SRDS 2007,
 # algorithm 2, with its two timers.
 # Read next: ``node.py``.
@@ -134,7 +134,7 @@ class Missing:
         return len(self._announcers)
 
     def announced(self, peer: Address, number: bytes, hops: int) -> None:
-        """Note who has a message that we have not."""
+        """Record that `peer` announced a message that has not been received."""
         if number not in self._announcers:
             self.tree.trees.require_room()
             self._announcers[number] = {}
@@ -142,18 +142,18 @@ class Missing:
         self._announcers[number][peer] = hops
 
     def found(self, number: bytes) -> dict[Address, int]:
-        """Wait no longer for a message; return who announced it, at how many hops."""
+        """Stop waiting for a message; return its announcers and their hop counts."""
         if number in self._timers:
             self._timers.pop(number).cancel()
         return self._announcers.pop(number, {})
 
     def forget(self, peer: Address) -> None:
-        """Ask nothing of a neighbor that is gone."""
+        """Remove a departed neighbor from the announcers."""
         for announcers in self._announcers.values():
             announcers.pop(peer, None)
 
     def stop(self) -> None:
-        """Wait for nothing any more."""
+        """Stop waiting for all missing messages."""
         for number in list(self._announcers):
             self.found(number)
 

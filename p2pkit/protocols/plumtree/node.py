@@ -4,10 +4,10 @@ What it shows: a tree costs one payload per node and breaks when any link fails;
 flooding costs one per link and survives such failures. Eager and lazy links together
 cost what the tree costs, and survive what flooding survives.
 Source: J. Leitao, J. Pereira, L. Rodrigues, "Epidemic Broadcast Trees", SRDS 2007.
-Differs: a new neighbor is told at once what came lately, for links may move while a
-message spreads. The trees need of the membership below only its neighbors, and word of
-who comes and goes. What they share is memory, and memory has bounds: topics, messages
-seen, payloads kept for those who will ask, messages announced and not yet here.
+Differs: recent messages are announced to a new neighbor, as links may change while a
+message spreads. From the membership layer the trees need only the neighbors and
+up and down events. Their shared state is bounded: topics, messages
+seen, payloads cached for grafts, and missing messages.
 Read first: the ``hyparview`` package, ``tree.py``.
 """
 
@@ -47,7 +47,7 @@ from p2pkit.protocols.plumtree.messages import (
 from p2pkit.protocols.plumtree.tree import Tree
 
 EVERYBODY = ""
-"""The topic that every node wants: broadcast is multicast to it."""
+"""The topic that all nodes subscribe to: a broadcast is a multicast to it."""
 
 
 class Trees:
@@ -56,7 +56,7 @@ class Trees:
     def __init__(self, node: Plumtree) -> None:
         self.node, self.ctx, self.config = node, node.ctx, node.config
         self.by_topic: dict[str, Tree] = {}
-        self.topics = {EVERYBODY: None}  # that we want
+        self.topics = {EVERYBODY: None}  # subscriptions
         self.seen = Recent[bytes, None](node.config.memory)
         self.kept = Kept(node.config.keep_bytes, node.config.memory)
         self.announcements = Announcements(node)
@@ -64,11 +64,11 @@ class Trees:
 
     @property
     def active(self) -> Iterable[Address]:
-        """The neighbors."""
+        """The peers in the active view."""
         return self.node.views.active
 
     def publish(self, payload: bytes, topic: str = EVERYBODY) -> bytes:
-        """Send `payload` to whoever wants the topic; return the message's id."""
+        """Send `payload` to the topic's subscribers; return the message id."""
         require_payload(payload, self.config.max_payload_bytes)
         nonce = self.ctx.rng.randbytes(m.NONCE_BYTES)
         message = m.Gossip(topic, nonce, 0, payload)
@@ -80,14 +80,14 @@ class Trees:
         return number
 
     def subscribe(self, topic: str) -> None:
-        """Want a topic from now on."""
+        """Subscribe to a topic, rejoining its tree if necessary."""
         tree = self._tree(topic)
         self.topics[topic] = None
         if tree.out_until_s is not None:
             tree.come_back()
 
     def unsubscribe(self, topic: str) -> None:
-        """Want a topic no more; its tree is left at its next message."""
+        """Unsubscribe from a topic; the node leaves its tree at the next message."""
         if topic == EVERYBODY:
             reason = "a broadcast goes to all nodes: only a topic can be unsubscribed"
             raise LocalProtocolError(reason)
@@ -96,7 +96,7 @@ class Trees:
     def receive(
         self, sender: Address, message: m.Gossip | m.IHave | m.Graft | m.Prune | m.Leave
     ) -> None:
-        """Handle one message of a neighbor."""
+        """Handle one message from a neighbor."""
         tree = self._tree(message.topic)
         match message:
             case m.Gossip():
@@ -116,23 +116,23 @@ class Trees:
                 tree.on_leave(sender)
 
     def deliver(self, number: bytes, message: m.Gossip, sender: Address | None) -> None:
-        """Remember a message that is new, and report it if we want it."""
+        """Cache a new message, and deliver it if subscribed to its topic."""
         self.seen.put(number, None)
         self.kept.put(number, message, self.ctx.now())
         if message.topic in self.topics:
             self.ctx.emit(Delivered(number, sender, message.hops, message.topic))
 
     def require_room(self) -> None:
-        """Raise `RemoteProtocolError` if no more messages may be missing."""
+        """Raise `RemoteProtocolError` if `max_missing` messages are missing."""
         missing = sum(len(tree.missing) for tree in self.by_topic.values())
         if missing >= self.config.max_missing:
             raise RemoteProtocolError("too many announcements")
 
     def on_up(self, peer: Address) -> None:
-        """Take in a new neighbor, and announce to it what may have missed it.
+        """Add a new neighbor, and announce recent messages to it.
 
-        Whoever changes neighbors while a message spreads may have lost those who would
-        have brought it, and found others who have passed it on already.
+        A node that changes neighbors while a message spreads may lose the peers that
+        would have sent it, and gain peers that have already forwarded it.
         """
         for tree in self.by_topic.values():
             tree.on_up(peer)
@@ -143,7 +143,7 @@ class Trees:
                 self.announce(peer, message.topic, number, message.hops + 1)
 
     def on_down(self, peer: Address) -> None:
-        """Hear of a neighbor that is gone."""
+        """Remove a departed neighbor from all trees."""
         for tree in self.by_topic.values():
             tree.on_down(peer)
         self.announcements.forget(peer)
@@ -214,18 +214,18 @@ class Plumtree(HyParView):
 
 
 class Kept:
-    """The newest messages, for those who will ask: so many, and so many bytes."""
+    """A cache of the newest messages for grafts, bounded by count and by bytes."""
 
     def __init__(self, most_bytes: int, most: int) -> None:
         self.most_bytes, self.most = most_bytes, most
-        self._messages: dict[bytes, tuple[Gossip, float]] = {}  # and since when
+        self._messages: dict[bytes, tuple[Gossip, float]] = {}  # with arrival time
         self._bytes = 0
 
     def __len__(self) -> int:
         return len(self._messages)
 
     def put(self, number: bytes, message: Gossip, at_s: float) -> None:
-        """Keep a message; the oldest make room for it."""
+        """Cache a message, evicting the oldest ones if over a limit."""
         self._messages[number] = message, at_s
         self._bytes += len(message.payload)
         while self._bytes > self.most_bytes or len(self) > self.most:
@@ -233,19 +233,19 @@ class Kept:
             self._bytes -= len(oldest.payload)
 
     def get(self, number: bytes) -> Gossip | None:
-        """Return a message that is still kept."""
+        """Return a cached message, or None."""
         message, _ = self._messages.get(number, (None, 0.0))
         return message
 
     def since(self, at_s: float) -> list[tuple[bytes, Gossip]]:
-        """Return what has come since then, the newest first: one lot at most."""
+        """Return the messages since `at_s`, newest first; at most one batch."""
         newest = islice(reversed(self._messages.items()), MOST_ANNOUNCED)
         came = takewhile(lambda one: one[1][1] >= at_s, newest)
         return [(number, message) for number, (message, _) in came]
 
 
 class Announcements:
-    """What lazy neighbors will be told, gathered so that one message says much."""
+    """The lazy push queue, which batches announcements into few messages."""
 
     def __init__(self, node: Plumtree) -> None:
         self.node = node
@@ -253,14 +253,14 @@ class Announcements:
         self._timer: Timer | None = None
 
     def put(self, peer: Address, topic: str, number: bytes, hops: int) -> None:
-        """Announce a message to a neighbor with the next lot."""
+        """Queue an announcement for the next batch to `peer`."""
         self._gathered.setdefault((peer, topic), []).append((number, hops))
         if self._timer is None:
             delay_s = self.node.config.announce_s
             self._timer = self.node.ctx.after(delay_s, self._on_due)
 
     def forget(self, peer: Address) -> None:
-        """Announce nothing to a neighbor that is gone."""
+        """Discard the announcements queued for a departed neighbor."""
         for key in [one for one in self._gathered if one[0] == peer]:
             del self._gathered[key]
 

@@ -5,8 +5,8 @@ the slower link, and the remaining links form a tree. Pruned links still carry
 announcements, so a node that misses an announced message grafts a link back in.
 Source: J. Leitao, J. Pereira, L. Rodrigues, "Epidemic Broadcast Trees", SRDS 2007,
 algorithms 1 to 3.
-Differs: there is a tree a topic. A node that does not want it and leads nowhere leaves,
-as in multicast (RFC 1075), and comes back when it wants it or is grafted.
+Differs: there is one tree per topic. A leaf that is not subscribed leaves the tree,
+as in multicast (RFC 1075), and rejoins when it subscribes or is grafted.
 Read next: ``messages.py``, then ``node.py``.
 """
 
@@ -23,11 +23,11 @@ if TYPE_CHECKING:
 
 
 class Tree:
-    """What one node knows of the tree of one topic.
+    """One node's state for the tree of one topic.
 
-    `eager`: neighbors that get payloads. `away`: neighbors that left the topic, and
-    until when that counts; all others are lazy. `out_until_s`: until when we ourselves
-    are out; None while we are part of the tree.
+    `eager`: neighbors that get payloads. `away`: neighbors that left the topic, with
+    the time that expires; all others are lazy. `out_until_s`: when this node's own
+    leave expires; None while it is part of the tree.
     """
 
     def __init__(self, trees: Trees, topic: str) -> None:
@@ -40,12 +40,12 @@ class Tree:
 
     @property
     def lazy(self) -> list[Address]:
-        """The neighbors that get announcements alone."""
+        """The neighbors that get only announcements."""
         known = self.eager.keys() | self.away.keys()
         return [peer for peer in self.trees.active if peer not in known]
 
     def on_gossip(self, sender: Address, number: bytes, message: Gossip) -> None:
-        """Take a message in: the link that brings it first belongs to the tree."""
+        """Handle a payload: the link that delivers it first becomes eager."""
         if number in self.trees.seen:
             self.eager.pop(sender, None)
             self.send(sender, Prune(self.topic))
@@ -53,10 +53,10 @@ class Tree:
         if self.out_until_s is not None and self.ctx.now() < self.out_until_s:
             self.send(sender, Leave(self.topic))
             return
-        if self.out_until_s is not None:  # a flood asks again who wants the topic
+        if self.out_until_s is not None:  # our leave has expired: flood again
             self.out_until_s, self.eager = None, dict.fromkeys(self.trees.active)
             self.away.clear()
-        self.away.pop(sender, None)  # who brings a payload has come back
+        self.away.pop(sender, None)  # a peer that sends a payload has rejoined
         self.eager[sender] = None
         self.trees.deliver(number, message, sender)
         self.push(number, message, sender)
@@ -79,38 +79,38 @@ class Tree:
                 self.trees.announce(peer, self.topic, number, further.hops)
 
     def on_prune(self, sender: Address) -> None:
-        """Announce to a neighbor that gets its payloads from another."""
+        """Make the link to `sender` lazy: it gets its payloads from another peer."""
         self.eager.pop(sender, None)
 
     def on_leave(self, sender: Address) -> None:
-        """Leave a neighbor alone that does not want the topic."""
+        """Stop sending the topic to `sender` for `away_s` seconds."""
         self.eager.pop(sender, None)
         self.away[sender] = self.ctx.now() + self.config.away_s
 
     def on_graft(self, sender: Address) -> None:
-        """Take a link into the tree; whoever is out comes back for it."""
+        """Make the link to `sender` eager, and rejoin the tree if we had left."""
         self.away.pop(sender, None)
         self.eager[sender] = None
         if self.out_until_s is not None:
             self.come_back()
 
     def come_back(self) -> None:
-        """Be part of the tree again, through every neighbor; duplicates will prune."""
+        """Rejoin the tree by grafting every neighbor; duplicates will prune links."""
         self.out_until_s = None
         self.graft(self.trees.active)
 
     def on_ihave(self, sender: Address, number: bytes, hops: int) -> None:
-        """Note what there is; if it does not come along the tree, ask for it."""
+        """Record an announcement; graft if its payload does not arrive in time."""
         if self.out_until_s is None and number not in self.trees.seen:
             self.missing.announced(sender, number, hops)
 
     def on_up(self, peer: Address) -> None:
-        """Try a new neighbor as part of the tree."""
+        """Add a new neighbor as an eager peer."""
         if self.out_until_s is None:
             self.eager[peer] = None
 
     def on_down(self, peer: Address) -> None:
-        """Lose a neighbor; where it was in the tree, those who left are called back."""
+        """Remove a neighbor; if it was eager, graft the peers that left the topic."""
         was_eager = peer in self.eager
         self.eager.pop(peer, None)
         self.away.pop(peer, None)
@@ -119,7 +119,7 @@ class Tree:
             self.graft(self.away)
 
     def graft(self, peers: Iterable[Address], missing: bytes | None = None) -> None:
-        """Take lazy links into the tree, and ask for a message that did not come."""
+        """Make the links to `peers` eager, and request `missing` if given."""
         for peer in [one for one in peers if missing or one not in self.eager]:
             self.away.pop(peer, None)
             self.eager[peer] = None
@@ -128,7 +128,7 @@ class Tree:
     def _optimize(
         self, announcers: dict[Address, int], hops: int, sender: Address
     ) -> None:
-        """Swap links if another neighbor offered a path that is so much shorter."""
+        """Swap links if an announcer's path is at least `optimize_hops` shorter."""
         peer = min(announcers, key=announcers.__getitem__, default=None)
         least = self.config.optimize_hops
         if peer is not None and least and hops - announcers[peer] >= least:
