@@ -1,4 +1,4 @@
-"""Scenarios: who is there, linked how, what is done to them, and what goes wrong.
+"""Scenarios: the nodes, topology, calls and faults of a scripted run.
 
 A scenario is data. `play` runs it in virtual time, `play_on_sockets` on the loopback.
 """
@@ -32,9 +32,9 @@ class Act:
     Parameters
     ----------
     at_s : float
-        When, in seconds of the run.
+        Time of the call, in seconds since the run began.
     node : int
-        At which node.
+        The number of the node to call.
     verb : str
         The method's name.
     args : tuple
@@ -54,9 +54,9 @@ class Cut:
     Parameters
     ----------
     from_s, until_s : float
-        When, in seconds of the run.
+        Start and end, in seconds since the run began.
     groups : tuple of tuple of int
-        The parts, by numbers of nodes.
+        The node numbers on each side of the partition.
     """
 
     from_s: float
@@ -66,16 +66,16 @@ class Cut:
 
 @dataclass(frozen=True)
 class Fate:
-    """What becomes of a node: it is killed, paused, resumed or started again.
+    """A scheduled node fault: a kill, stop, pause, resume or restart.
 
     Parameters
     ----------
     at_s : float
-        When, in seconds of the run.
+        Time of the fault, in seconds since the run began.
     node : int
-        Which node.
+        The number of the affected node.
     what : {"kill", "stop", "pause", "resume", "start"}
-        What happens; who is started again begins with nothing.
+        The kind of fault; a restarted node begins with empty state.
     """
 
     at_s: float
@@ -90,7 +90,7 @@ class Scenario:
     Parameters
     ----------
     nodes : int
-        How many; they are called ``n00``, ``n01`` and so on.
+        Number of nodes; they are named ``n00``, ``n01`` and so on.
     seed : int
         Seeds all randomness of the run.
     config : Settings
@@ -100,23 +100,23 @@ class Scenario:
     joins : mapping of int to tuple of int, optional
         Instead of links: the nodes that each node joins through.
     starts_s : mapping of int to float, optional
-        When nodes start that are not there from the beginning.
+        Start times of the nodes that join late.
     acts, cuts, fates : tuple
-        What is done, in any order.
+        The calls, partitions and node faults, in any order.
     lasts_s : float
-        Seconds of the run.
+        Duration of the run in seconds.
     link : Link
-        What packets cross.
+        The network model that all packets pass through.
     most_messages : int
         A run that sends more is stopped.
     subnet : int
-        Second number of all addresses, 127.`subnet`.x.y, from 1 to 254. A run must not
+        Second octet of all addresses, 127.`subnet`.x.y, from 1 to 254. A run must not
         depend on it.
     ids : tuple of int
-        What nodes have as ``ctx.me.id``, by number; their numbers if not given.
+        Each node's ``ctx.me.id``; by default its number.
     places : tuple of (int, int)
-        The last two numbers of each node's address, where it matters who shares a /24.
-        On sockets all nodes are ports of one address.
+        The last two octets of each node's address, if sharing a /24 matters.
+        On real sockets all nodes share one IP address.
     others : mapping of int to type
         Nodes that run another class than the one under test.
     """
@@ -139,7 +139,7 @@ class Scenario:
     others: Mapping[int, type[Any]] = field(default_factory=dict)
 
     def but(self, **changes: Any) -> Scenario:
-        """Return the same scenario with some changes."""
+        """Return a copy of the scenario with some fields changed."""
         return replace(self, **changes)
 
     def name(self, node: int) -> str:
@@ -147,7 +147,7 @@ class Scenario:
         return f"n{node:0{len(str(self.nodes - 1))}d}"
 
     def address(self, node: int) -> Address:
-        """Return where a node is, in virtual time."""
+        """Return a node's address in virtual time."""
         net, machine = self.places[node] if self.places else divmod(node, 256)
         return f"127.{self.subnet}.{net}.{machine}", FIRST_PORT
 
@@ -169,7 +169,7 @@ class Scenario:
 class ProtocolSpec:
     """The interface that a protocol under test must implement.
 
-    The class is made as ``Class(ctx, config)``, with the `core.Context` that all
+    The class is built as ``Class(ctx, config)``, with the `core.Context` that all
     protocols have. It has ``bootstrap(contacts)``, ``receive(sender, message)`` and the
     public methods; on streams also ``on_connected(peer)`` and ``on_closed(peer)``. A
     method returns a plain value immediately; a longer operation ends with an event.
@@ -177,7 +177,7 @@ class ProtocolSpec:
     Parameters
     ----------
     codec : Codec
-        The wire format. What it refuses to encode was never sent.
+        The wire format. A message that it cannot encode is not sent.
     config : type
         Class of the settings.
     verbs : tuple of str
@@ -187,11 +187,11 @@ class ProtocolSpec:
     messages : tuple of type
         Messages that it may send.
     carrier : {"datagram", "stream"}
-        What it runs on.
+        The transport that it uses.
     most_sends : int
-        Messages that may leave a node in one call; a loop that never ends stops here.
+        Maximum number of messages sent in one call; this stops an infinite loop.
     most_timers : int
-        Timers that may be set in one call.
+        Maximum number of timers set in one call.
     """
 
     codec: Codec
@@ -204,14 +204,14 @@ class ProtocolSpec:
     most_timers: int = 1_000
 
 
-# Seeds: numbers for a purpose, drawn from words, the same on every machine.
+# Seeds: derived from labels by hashing, so they are the same on every machine.
 
 SEED_BYTES = 4
-"""Small enough to be typed by whoever repeats a run."""
+"""Seed size; small enough to type when repeating a run."""
 
 
 def seed_of(*parts: object) -> int:
-    """Return the seed that stands for some words.
+    """Derive a seed by hashing the given labels.
 
     Examples
     --------
@@ -226,6 +226,6 @@ def seed_of(*parts: object) -> int:
 
 
 def seeds_of(seed: int, count: int) -> Iterator[int]:
-    """Yield the seeds of `count` runs that belong together."""
+    """Derive `count` seeds from one base seed."""
     for number in range(count):
         yield seed_of(seed, number)

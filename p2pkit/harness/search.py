@@ -1,4 +1,4 @@
-"""The search for deep bugs: each seed draws its own mix of aimed faults.
+"""The search for deep bugs: each seed draws its own mix of targeted faults.
 
 Rare signals, such as a change of role, mark the moments at which a fault is most likely
 to matter, so most faults are aimed at those. ``survey.py`` finds them.
@@ -26,7 +26,7 @@ from p2pkit.harness.signals import Signal
 from p2pkit.harness.survey import Mix, Survey
 
 MAX_HITS = 100
-"""Maximum number of hits of one aim in a run; a fault may trigger itself again."""
+"""Maximum times that one `Aim` fires in a run; a fault may retrigger itself."""
 
 SLOW_SHARE = 0.3
 """Share of the seeds in which the whole network is slow."""
@@ -35,15 +35,15 @@ LONG_SHARE = 0.2
 """Maximum share of the seeds whose faults outlast a long timer."""
 
 STALE_SHARE = 0.35
-"""Share of the seeds in which one type of message arrives late, or again."""
+"""Share of the seeds in which one message type is delayed or duplicated."""
 
 BURST_SHARE = 0.35
-"""Share of the seeds in which calls follow a signal."""
+"""Share of the seeds in which a signal triggers a burst of calls."""
 
 FAVORITE_SHARE = 0.4
 """Share of the seeds that mostly call one method: a write hides a lost write."""
 
-# How often each fault is drawn, relative to the others of its group.
+# Weight of each fault, relative to the others in its group.
 OUTAGES = {"sever": 10, "cut": 1, "mute": 1, "kill": 3, "pause": 1, "wipe": 2}
 REBOOTS = {"kill": 1, "wipe": 1}
 STALE = {"delay": 1, "repeat": 1}
@@ -53,16 +53,17 @@ ANY = OUTAGES | {
 }  # fmt: skip
 
 SWITCHES = {"sever": "cut", "delay": "reordering", "repeat": "duplication"}
-"""The parameter of `Nemesis` that allows a fault, where it has another name."""
+"""The `Nemesis` parameter that enables each fault, where the names differ."""
 
 
 class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
     """A search for deep bugs that needs no tuning: ``Trial(..., chaos=Nemesis())``.
 
-    Each seed draws a few kinds of faults and aims them at things that the nodes were
-    seen to do: an event, a type of message, a change of state. Unless the trial sets
-    `lasts_s` and `rate_hz`, they follow from how fast the protocol recovers from the
-    loss of a node. After the faults, calls go on until every method has succeeded.
+    Each seed draws a few kinds of faults and triggers them on behavior that was
+    observed in the nodes: an event, a type of message, a change of state. Unless the
+    trial sets `lasts_s` and `rate_hz`, they follow from how fast the protocol recovers
+    from the loss of a node. After the faults, calls continue until every method has
+    succeeded.
 
     Parameters
     ----------
@@ -112,12 +113,12 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
             survey = survey._replace(latency_s=hop_s)
             aims.append(Aim("latency", until_s=mix.lasts_s, amount=hop_s))
         draw = partial(self._aim, rng, survey, nodes)
-        # What was hardly seen at all may never come again.
+        # A signal that was barely observed may never recur.
         rare = {x: min(n / 2, 1) / (n + 1) ** 0.5 for x, n in survey.signals.items()}
         # A reply is often a promise, which a node must remember after a restart.
         replies = {x: n for x, n in rare.items() if x.verb == "sends" and x.detail}
-        # Failures at rare signals keep the protocol in its recovery paths; but a quiet
-        # system gives none, so its most active nodes fail now and then.
+        # Failures at rare signals keep the protocol in its recovery paths. A quiet
+        # system emits none, so its most active nodes also fail occasionally.
         if rng.random() < 0.7:
             aims += draw(OUTAGES, {x: n**4 for x, n in rare.items()}, hits=(inf,))
         aims += draw(OUTAGES, survey.signals, hits=(2, 4, 8))
@@ -145,10 +146,10 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         signals: Mapping[Signal, float],
         hits: tuple[float, ...],
     ) -> list[Aim]:
-        """Draw one aim, or none if all these faults are switched off.
+        """Draw one targeted fault, or none if all these faults are disabled.
 
-        The fault and the signal are drawn by their weights. The signal triggers the
-        fault about as often in a run as one of `hits` says.
+        The fault and the signal are drawn by their weights. The expected number of
+        times that the signal triggers the fault in a run is drawn from `hits`.
         """
         allowed = {
             x: n for x, n in weights.items() if getattr(self, SWITCHES.get(x, x))
@@ -187,7 +188,8 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
 def _stretched(survey: Survey, rng: Rng) -> Survey:
     """Slow some runs down, so that their faults outlast the longest timer."""
     factor = survey.timer_s / (2 * survey.recovery_s)
-    if factor <= 1.5 or rng.random() >= min(LONG_SHARE, 1 / factor):  # they cost more
+    # Long runs are costly
+    if factor <= 1.5 or rng.random() >= min(LONG_SHARE, 1 / factor):
         return survey
     lasts_s, settles_s, rate_hz, *_ = survey.mix
     rate_hz /= factor if survey.sets_rate else 1

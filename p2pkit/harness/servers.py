@@ -28,17 +28,17 @@ LATENCY_S = 0.002
 """Latency that a `Nemesis` assumes: about that of a packet through two hosts."""
 
 ON_SOCKETS = {"delay": "reordering", "repeat": "duplication"}
-"""For a fault that needs virtual time, the nearest one on real sockets."""
+"""The closest real-socket substitute for each fault that needs virtual time."""
 
 OF_PROCESSES = ("call", "kill", "wipe", "restart", "pause")
-"""The steps that are not network faults."""
+"""The kinds of step that act on processes, not on the network."""
 
 
 class ServerTrial(Trial):
-    """What `Trial` constructs for a `Server`.
+    """The kind of `Trial` that is constructed for a `Server`.
 
-    A seed decides the calls and the faults, but not what the programs do. So every run
-    is recorded, and one that does not hold is kept instead of replayed and shrunk.
+    A seed decides the calls and the faults, but not the programs' behavior. So every
+    run is recorded, and one that does not pass is kept, not replayed and shrunk.
     """
 
     is_repeatable = False
@@ -112,7 +112,7 @@ class ServerTrial(Trial):
         return self._kept.get(seed) or self.play(seed)
 
     def shrink(self, played: Played) -> Played:
-        """Raise `LabError`: shrinking needs runs that repeat."""
+        """Raise `LabError`: shrinking needs deterministic runs."""
         reason = (
             f"runs of {self.protocol.__name__} cannot be shrunk, because an external "
             "server is not deterministic: put the faults that you suspect into plan="

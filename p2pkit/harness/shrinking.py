@@ -30,22 +30,22 @@ LUCKS = 6, 60
 """Minimum and maximum number of network seeds to try after removing a step."""
 
 WORK = 30_000
-"""Messages to spend on more than the minimum of network seeds: about a second."""
+"""Message budget for network seeds beyond the minimum: about a second of work."""
 
 WAYS = 8
-"""Failing network seeds whose message delays are minimized."""
+"""Maximum number of failing runs that are minimized further."""
 
 SWAPS = 5
-"""Permutations of the nodes to try: all the others that three nodes have."""
+"""Number of node permutations to try; this covers all of them for three nodes."""
 
 AIMED_WORK = 250_000
-"""Messages to spend on each phase of shrinking a run of a `Nemesis`: some seconds."""
+"""Message budget for each phase of shrinking a `Nemesis` run: a few seconds."""
 
 TRIES = 60
-"""Runs in which a simpler mix of aimed faults may fail again."""
+"""Number of runs in which to reproduce the failure with a simpler fault mix."""
 
 MAX_ODD = 8
-"""Maximum number of messages with a delay of their own that is worth listing."""
+"""Maximum number of messages with an individual delay that a result lists."""
 
 T = TypeVar("T")
 
@@ -65,14 +65,12 @@ class Shrinking:
             first, self._play = self.played, self.trial._replay
             if self._is_same(self.trial.play(case := self._minimize_aimed())):
                 return case
-            # What is left only settles slowly: start again, and wait for each run.
+            # The shrunk case merely settles slowly: restart, letting each run settle.
             self.played, self._play = first, self.trial.play
             return self._minimize_aimed()
         self.steps()
         self.nodes()
-        if (
-            not self.played.is_storm
-        ):  # each such run is slow, and has countless messages
+        if not self.played.is_storm:  # such runs are slow and have very many messages
             self.roles()
             self.messages()
         return self.played.case
@@ -83,12 +81,12 @@ class Shrinking:
         mix = self.trial.mix(seed)
         self._work_left = AIMED_WORK
         found += self._simpler_mixes(mix)
-        # Runs with one latency come first: they need no list of odd messages.
+        # Prefer runs with uniform latency: they need no list of individual delays.
         found.sort(key=lambda one: (one.case.usual_s is None, _size(one)))
         self._work_left, shrunk = 2 * AIMED_WORK, []
         for self.played in found[:WAYS]:
             self._fewer_in_short_runs(mix.settles_s)
-            self._fewer_steps([self.played.case.luck])  # for a failure that comes late
+            self._fewer_steps([self.played.case.luck])  # for a failure that occurs late
             shrunk.append(self.played)
         self.played = min(shrunk, key=lambda x: (x.case.usual_s is None, _size(x)))
         self._work_left = AIMED_WORK / 2
@@ -100,7 +98,7 @@ class Shrinking:
         return self.played.case
 
     def _fewer_in_short_runs(self, settles_s: float) -> None:
-        """Remove steps. Most candidates hold, so each gets a short run first."""
+        """Remove steps. Most candidates pass, so each gets a short run first."""
         luck = [self.played.case.luck]
 
         def enough(steps: tuple[Step, ...]) -> bool:
@@ -116,7 +114,7 @@ class Shrinking:
         _fewest(self.played.case.steps, enough)
 
     def _simpler_mixes(self, mix: Mix) -> Iterator[Played]:
-        """Yield failing runs of ever simpler mixes, whose faults are aimed anew."""
+        """Yield failing runs of ever simpler fault mixes, retargeting the faults."""
         slow = [x.amount for x in mix.aims if x.do == "latency" and x.amount]
         delays_s = [
             x for one in self.played.book.fates().values() for x in one.deliveries
@@ -139,7 +137,7 @@ class Shrinking:
 
     def _again(self, mix: Mix, usual_s: float | None, tries: int) -> Played | None:
         """Search for a run of a mix that fails in the same way."""
-        hurried = mix._replace(settles_s=mix.settles_s / 4)  # most of them hold
+        hurried = mix._replace(settles_s=mix.settles_s / 4)  # most runs pass
         for luck in self._lucks_left(tries):
             played = self.trial.improvise(self.played.case.seed, hurried, luck, usual_s)
             if self._is_same(played):
@@ -153,12 +151,12 @@ class Shrinking:
         return takewhile(lambda _: self._work_left > 0, range(tries))
 
     def _is_same(self, played: Played) -> bool:
-        """Return whether a run fails in the same way, and count it as work."""
+        """Return whether a run fails in the same way, and charge it to the budget."""
         self._work_left -= (100 + played.book.count()) * (4 if self.trial.always else 1)
         return bool(self.wrong & self._kinds(played))
 
     def fails(self, lucks: Iterable[int], **changes: Any) -> bool:
-        """Whether the case still fails with these changes; if so, it is kept."""
+        """Return whether the case still fails with these changes; if so, keep it."""
         for luck in dict.fromkeys(lucks) if self._work_left > 0 else ():
             case = msgspec.structs.replace(self.played.case, luck=luck, **changes)
             again = self._play(case)
@@ -192,7 +190,7 @@ class Shrinking:
         _fewest(steps, lambda some: self.fails(lucks, steps=some))
 
     def nodes(self) -> None:
-        """Remove nodes that no step names."""
+        """Remove nodes that no step refers to."""
         case = self.played.case
         used = sorted({node for one in case.steps for node in one.nodes})
         places = {node: place for place, node in enumerate(used)}

@@ -1,4 +1,4 @@
-"""Signals: what nodes can be seen to do in virtual time, without knowing the protocol.
+"""Signals: node behavior that can be observed in virtual time, for any protocol.
 
 A node emits an event, sends or receives a type of message, or changes its state.
 """
@@ -17,7 +17,7 @@ from p2pkit.sim import Simulation
 
 
 class Signal(NamedTuple):
-    """Something that a node does.
+    """An observable action of a node.
 
     `verb` is ``emits``, ``receives``, ``sends``, ``broadcasts``, ``changes`` or
     ``becomes``. `name` is that of an event, a message type or an attribute. `detail` is
@@ -31,10 +31,10 @@ class Signal(NamedTuple):
 
 
 OnSignal = Callable[[Any, int, int | None], None]
-"""Takes a signal, the index of its node, and that of the peer of a message."""
+"""Callback that takes a signal, its node's index, and the peer's index, if any."""
 
 MAX_COMPARED = 16
-"""Maximum size of a dictionary whose numbers are compared, and not just its length."""
+"""Maximum size of a dict whose integer values, not just its length, are compared."""
 
 TYPE_FIELDS = "type", "kind"
 """Fields that name the type of a message whose class does not."""
@@ -43,7 +43,7 @@ _JSON_TYPE = re.compile(rb'"(?:type|kind)": ?"([\w.-]{1,40})"')
 
 
 def kind_of(message: Any) -> str:
-    """Return the type of a message: what its ``type`` field says, or its class.
+    """Return a message's type: its ``type`` field, or else its class name.
 
     Examples
     --------
@@ -66,7 +66,7 @@ def simulation_of(run: Run) -> Simulation:
 
 
 class Observer:
-    """Is told of each message and event of a virtual run, beside other observers."""
+    """Base class for chained observers of a virtual run's messages and events."""
 
     sends = hears = True
 
@@ -77,7 +77,7 @@ class Observer:
         self._look = self.simulation.scheduler.look
 
     def attach(self, messages: bool, records: bool, states: bool) -> None:
-        """Begin to observe these; each has a cost for every event of the run."""
+        """Start observing the selected kinds; each adds overhead to every event."""
         if messages:
             self.simulation.tap = self
         if records:
@@ -86,27 +86,27 @@ class Observer:
             self.simulation.scheduler.look = self.look
 
     def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
-        """See a node send a message."""
+        """Observe a sent message."""
         if self._behind is not None and self._behind.sends:
             self._behind.sent(node, to, message, data)
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
-        """See a message arrive, before its node handles it."""
+        """Observe a received message, before its node handles it."""
         if self._behind is not None and self._behind.hears:
             self._behind.heard(node, sender, message, data)
 
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
-        """See a message get lost."""
+        """Observe a lost message."""
         if self._behind is not None:
             self._behind.lost(node, peer, data, reason)
 
     def emitted(self, record: Record) -> None:
-        """See a node emit an event."""
+        """Observe an emitted event."""
         if self._on_record is not None:
             self._on_record(record)
 
     def look(self) -> None:
-        """Look at the nodes after a message, a timer or a step."""
+        """Inspect the nodes after a message, a timer or a step."""
         if self._look is not None:
             self._look()
 
@@ -140,7 +140,7 @@ class Signals(Observer):
             self._on(signal, index, self._index.get(peer) if peer else None)
 
     def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
-        """Report what the node sends, and in answer to what."""
+        """Report a sent message, and the received message that caused it."""
         super().sent(node, to, message, data)
         kind, now_s = kind_of(message), self.simulation.scheduler.now_s
         receiver, at_s, cause = self._cause
@@ -153,7 +153,7 @@ class Signals(Observer):
         self._latest = node, now_s, kind
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
-        """Report what the node receives."""
+        """Report a received message."""
         super().heard(node, sender, message, data)
         kind = kind_of(message)
         self._cause = node, self.simulation.scheduler.now_s, kind
@@ -197,7 +197,7 @@ def _read(value: Any, path: str) -> Any:
 
 
 def _outline(value: Any) -> Any:
-    """Return a hashable stand-in for a value, cheaply: a collection has its length."""
+    """Return a cheap hashable summary of a value, such as a collection's length."""
     if value is None or isinstance(value, (int, str, float, Enum, bytes)):
         return value
     if type(value) is tuple and all(type(one) in (int, str) for one in value):

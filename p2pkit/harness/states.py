@@ -1,4 +1,4 @@
-"""The state of a node as the harness sees it, and values as text for reports."""
+"""Extract the state of a node, and format values as text for reports."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ PLAIN = (*DATA, Enum, deque, bytearray)
 """Types of the attributes that count as state."""
 
 NOT_STATE = frozenset({"p2pkit", *sys.stdlib_module_names}) - {"__main__", "types"}
-"""Packages whose objects are plumbing, such as sockets, timers and generators."""
+"""Packages whose objects are not state, such as sockets, timers and generators."""
 
 MAX_BYTES = 2_000
 """Maximum length of a payload that a report shows."""
@@ -35,7 +35,7 @@ MAX_DEPTH = 5
 
 
 def has_own_inspect(protocol: Any) -> bool:
-    """Return whether a node's class says what its state is."""
+    """Return whether a node's class overrides ``inspect`` to report its state."""
     return getattr(type(protocol), "inspect", Protocol.inspect) is not Protocol.inspect
 
 
@@ -122,12 +122,12 @@ def _joined(brackets: str, items: Iterable[str], count: int) -> str:
 
 
 def clipped(text: str, most: int = 160) -> str:
-    """Return a text with at most so many characters."""
+    """Truncate a text to at most `most` characters."""
     return text if len(text) <= most else f"{text[: most - 1]}…"
 
 
 def message_text(kind: str, message: Any, names: Mapping[Address, str]) -> str:
-    """Return a message with its content; bytes as text or MessagePack if they are.
+    """Format a message; show bytes as text or MessagePack if they decode as such.
 
     Examples
     --------

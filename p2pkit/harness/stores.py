@@ -1,6 +1,6 @@
-"""Trials of replicated stores: each promise of `Dynamo` and `Crdt`, under faults.
+"""Trials of replicated stores: each guarantee of `Dynamo` and `Crdt`, under faults.
 
-Claims are judged by what clients asked and got, never by a store's own clocks.
+Properties are checked against client histories, never a store's own clocks.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ PROMISES = {
     "linearizable": history.linearizable(REGISTER),
 }
 CHAOS = Chaos(kill=2, cut=3, clock=1, loss=2, duplication=1, lasts_s=2.0)
-"""No disk is wiped: a quorum that forgets what it acknowledged promises nothing."""
+"""No disk is wiped: a quorum that loses acknowledged writes guarantees nothing."""
 
 Script = Generator[Any, Call, None]
 
@@ -45,9 +45,9 @@ def register_trial(*promises: str, **settings: Any) -> Trial:
     Parameters
     ----------
     *promises : str
-        Which of `PROMISES` are claimed; all if none is named.
+        Names of the guarantees in `PROMISES` to check; by default all.
     **settings
-        Those of the store, such as ``r=1``, and of the `Trial`.
+        Settings of the store, such as ``r=1``, and of the `Trial`.
     """
     if unknown := [one for one in promises if one not in PROMISES]:
         reason = f"there is no promise {unknown[0]!r}; there are {', '.join(PROMISES)}"
@@ -69,7 +69,7 @@ def _editing_client(rng: Rng) -> Script:
 
 
 def replicas_agree(run: Any) -> Verdict:
-    """Claim that, with nobody reading, each key comes to lie alike on n nodes."""
+    """Check that each key converges to equal copies on n nodes, without reads."""
     run.advance(3 * len(run) * run.config.round_s * max(1, run.config.sync_rounds))
     held: dict[str, list[Any]] = {}
     for node in run.alive:
@@ -81,7 +81,7 @@ def replicas_agree(run: Any) -> Verdict:
 
 
 def replaces_what_was_read(run: Any) -> Verdict:
-    """Claim that a write stands until, and only until, one of its readers writes."""
+    """Check that a write survives exactly until a client that read it writes."""
     read: dict[int, Any] = {}
     written, maybe_replaced, replaced = list[Call](), set[bytes](), set[bytes]()
     for call in run.history:
@@ -115,11 +115,11 @@ SIBLINGS = Trial(
     resend_s=0.1,
     answer_s=0.5,
 )
-"""The store of the paper: sloppy quorums and siblings; clients read, then write."""
+"""The Dynamo paper's store: sloppy quorums and siblings; clients read, then write."""
 
 
 def counts_every_increment(run: Any) -> Verdict:
-    """Claim that each node's counter is the sum of all that clients added."""
+    """Check that each node's counter equals the sum of all increments."""
     done = [
         one for one in run.history if (one.verb, one.outcome) == ("increment", "ok")
     ]
@@ -131,7 +131,7 @@ def counts_every_increment(run: Any) -> Verdict:
 
 
 def _gossiped(run: Any) -> Verdict:
-    run.advance(2.0)  # ten rounds more, for answers that were slow
+    run.advance(2.0)  # ten more rounds, for slow replies
     return history.converges(lambda n: (n.count(KEY), n.elements(KEY), n.read(KEY)))(
         run
     )
@@ -149,4 +149,4 @@ CRDTS = Trial(
     nodes=4,
     chaos=CHAOS,
 )
-"""A counter, a set and a register, changed at all nodes at once."""
+"""A counter, a set and a register, updated concurrently at all nodes."""

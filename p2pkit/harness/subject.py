@@ -1,7 +1,7 @@
-"""Subjects: what a check examines, wherever its code runs.
+"""Subjects: the code under test, independent of where it runs.
 
-A check finds classes, functions and answers by name. It cannot tell the notebook's own
-kernel, which `LocalSubject` looks into, from processes with limits elsewhere.
+A check looks up classes, functions and answers by name. It works the same on the
+notebook's own kernel (`LocalSubject`) and on sandboxed processes.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from p2pkit.harness.scenario import ProtocolSpec
 
 
 class Subject(Interface):
-    """What is examined: named classes, functions and answers."""
+    """The interface to the code under test: named classes, functions and answers."""
 
     def protocol(self, name: str, spec: ProtocolSpec) -> type[Any]:
         """Return a class that drivers can run as a protocol.
@@ -48,7 +48,7 @@ class Subject(Interface):
         ...
 
     def call(self, name: str, *args: Any) -> Any:
-        """Call a function; plain values and messages go in and come out.
+        """Call a function; arguments and results are plain values or messages.
 
         Raises
         ------
@@ -58,57 +58,56 @@ class Subject(Interface):
         ...
 
     def value(self, name: str) -> Any:
-        """Return an answer, a plain value; None if there is none yet."""
+        """Return an answer as a plain value, or None if it is not defined yet."""
         ...
 
     def require_own(self, names: Sequence[str]) -> None:
-        """Refuse a class that does only what it inherits.
+        """Reject a class that adds no behavior to what it inherits.
 
-        `names`: of the class, and of others that it may be made of.
-
-        Raises `LabError` if there is such a class, and nothing in it changes what the
-        one above does.
+        `names` holds the name of the class, then those of others it may derive from.
+        Raises `LabError` if the class exists and changes none of its base class's
+        behavior.
         """
         ...
 
 
 class LocalSubject:
-    """The names of a notebook, in its own process.
+    """A subject that reads a notebook's namespace in the same process.
 
     Parameters
     ----------
     namespace : mapping of str to object
-        What its cells defined: ``globals()`` of the notebook.
+        The notebook's ``globals()``.
     closed : sequence of str
-        Modules from which a class or function may take nothing, as answers stand there.
+        Modules that a class or function must not use, because they contain solutions.
     """
 
     def __init__(
         self, namespace: Mapping[str, Any], closed: Sequence[str] = ()
     ) -> None:
         self._namespace, self._closed = namespace, closed
-        self._own: dict[str, Any] = {}  # what was found to be the author's, by name
+        self._own: dict[str, Any] = {}  # objects verified as the student's, by name
 
     def protocol(self, name: str, spec: ProtocolSpec) -> type[Any]:
-        """Return the class of that name, with what drivers need around it."""
+        """Return the named class, wrapped so that drivers can run it."""
         found = self._written(name)
         if not isinstance(found, type):
             raise LabError(_missing(name, "class", found))
         return examined(found, spec)
 
     def call(self, name: str, *args: Any) -> Any:
-        """Call a function of the notebook's."""
+        """Call a function defined in the notebook."""
         found = self._written(name)
         if not callable(found):
             raise LabError(_missing(name, "function", found))
         return called(found, name, *args)
 
     def value(self, name: str) -> Any:
-        """Return an answer, rebuilt of built-in types."""
+        """Return an answer, converted to built-in types."""
         return plain(self._namespace.get(name))
 
     def require_own(self, names: Sequence[str]) -> None:
-        """Refuse a class that does only what it inherits."""
+        """Reject a class that adds no behavior to what it inherits."""
         found = self._namespace.get(names[0])
         if not isinstance(found, type):
             return
@@ -125,7 +124,7 @@ class LocalSubject:
                 return
 
     def _written(self, name: str) -> Any:
-        """Return what a name stands for; refuse what closed modules have done."""
+        """Look up a name; reject an object that uses a forbidden module."""
         found = self._namespace.get(name)
         if self._closed and self._own.get(name, self) is not found:
             for home in homes(found, self._namespace.get("__name__", "")):
@@ -164,10 +163,10 @@ def _missing(name: str, kind: str, found: Any) -> str:
 
 
 def _adds(kind: type[Any], above: type[Any]) -> bool:
-    """Tell whether a method of a class may do what the class above it does not.
+    """Return whether any method of a class adds behavior to its base class.
 
-    Those that hand on to `super()` do not, nor those that do nothing, or the same. What
-    ``__init__`` prepares does nothing by itself.
+    Methods that only call `super()`, are empty, or equal the inherited one do not
+    count. Neither does ``__init__``, which has no effect by itself.
     """
     for name, method in vars(kind).items():
         if name != "__init__" and callable(getattr(method, "__func__", method)):
@@ -183,26 +182,26 @@ def _idle() -> None:
 
 
 def _does(method: Any) -> tuple[Any, ...]:
-    """Return what a method does, to be compared: names, steps, values; or nothing."""
+    """Return a method's names, bytecode and constants, or () if it is empty."""
     code = getattr(getattr(method, "__func__", method), "__code__", None)
     if code is None:
         return ((), method) if callable(method) else ()
-    values = code.co_consts[1:]  # the first one is for what it says of itself
+    values = code.co_consts[1:]  # the first constant is the docstring
     is_idle = code.co_code in IDLE and code.co_consts[-1] is None
     return () if is_idle else (code.co_names, code.co_code, values)
 
 
 IDLE = (_idle.__code__.co_code, (lambda: None).__code__.co_code)
-"""The steps of what does nothing, with a docstring and without."""
+"""The bytecode of an empty function, with and without a docstring."""
 
 
-# Homes: where what an author uses comes from, whatever it was called on the way.
+# Dependencies: the modules that a student's code uses, even through aliases.
 
 OURS = __name__.partition(".")[0]
-"""The kit, which a function may import to take something from one of its rooms."""
+"""The name of this package, which a function may import to reach a subpackage."""
 
 INNER = ("__func__", "__wrapped__", "fget", "func")
-"""Where methods, properties and the like keep the function inside."""
+"""Attributes in which methods, properties and other wrappers hold their function."""
 
 
 def is_within(module: str, places: Iterable[str]) -> bool:
@@ -217,9 +216,9 @@ def is_within(module: str, places: Iterable[str]) -> bool:
 
 
 def homes(found: Any, own: str) -> Iterator[str]:
-    """Yield the modules that a class or function takes something from.
+    """Yield the modules that a class or function depends on.
 
-    What was written in the module `own` is looked into, and nothing else.
+    Only objects defined in the module `own` are searched recursively.
 
     Examples
     --------
@@ -233,7 +232,7 @@ def homes(found: Any, own: str) -> Iterator[str]:
         one = todo.pop()
         if id(one) in seen:
             continue
-        seen[id(one)] = one  # kept, or another one could get its id
+        seen[id(one)] = one  # keep a reference, so that its id is not reused
         if isinstance(one, ModuleType):
             yield one.__name__
         elif isinstance(one, (property, partial, staticmethod, classmethod)):
@@ -254,15 +253,15 @@ def _is_code(value: Any) -> bool:
 
 
 def _used_by(function: FunctionType) -> list[Any]:
-    """Return what a function finds by name, also what it imports itself."""
+    """Return the globals, closure values and imports that a function refers to."""
     names = dict.fromkeys(_names_in(function.__code__))
     found = [function.__globals__[one] for one in names if one in function.__globals__]
     for cell in function.__closure__ or ():
-        with suppress(ValueError):  # it is still empty
+        with suppress(ValueError):  # the cell is still empty
             found.append(cell.cell_contents)
     modules = [one for one in found if isinstance(one, ModuleType)]
     modules += [sys.modules[one] for one in names if one == OURS]
-    for module in modules:  # what it takes from there, such as json.loads
+    for module in modules:  # attributes that it uses, such as json.loads
         inner = [vars(module)[name] for name in names if name in vars(module)]
         found += inner
         modules += [
@@ -277,30 +276,29 @@ def _names_in(code: CodeType) -> Iterator[str]:
         if isinstance(one, CodeType):
             yield from _names_in(one)
         elif isinstance(one, str) and one.startswith(f"{OURS}."):
-            yield one  # for who imports by a name that is text
+            yield one  # for imports that name the module in a string
 
 
-# Plain values: what crosses between code that is examined and who examines it.
+# Plain values: the data passed between the code under test and a check.
 
 MOST_ITEMS = 100_000
-"""Values in one answer at most: an answer is a number or a small table."""
+"""Maximum number of values in one answer, which is a number or a small table."""
 
 MOST_DEPTH = 16
 _ATOMS: tuple[type[Any], ...] = (bool, int, float, str, bytes)
 
 
 def plain(value: Any) -> Any:
-    """Return a value rebuilt of built-in types: what a program says, and no more.
+    """Convert a value to built-in types, keeping its data but no custom behavior.
 
-    A subclass of ``int`` may compare as it likes; what comes out of here compares as
-    numbers do. Tuples become lists and sets sorted lists, so that it is the same
-    whether an answer came from this process or from another one. Messages stay as
-    they are.
+    A subclass of ``int`` can override comparison; the result compares like a normal
+    number. Tuples become lists and sets become sorted lists, so an answer is the same
+    whether it came from this process or from another one. Messages are left unchanged.
 
     Raises
     ------
     LabError
-        If there is anything else in it, or too much.
+        If the value contains any other type, or is too large.
 
     Examples
     --------
@@ -311,7 +309,7 @@ def plain(value: Any) -> Any:
 
 
 class _Rebuilding:
-    """One answer on its way, and how much of it there was so far."""
+    """Converts one answer to built-in types, and counts its items."""
 
     def __init__(self) -> None:
         self.items = 0
@@ -336,7 +334,7 @@ class _Rebuilding:
                 for key, one in value.items()
             }
         if hasattr(value, "item") and not hasattr(value, "__len__"):
-            return self.of(value.item(), depth + 1)  # a number of numpy's
+            return self.of(value.item(), depth + 1)  # a numpy scalar
         reason = (
             f"an answer is made of numbers, text, bytes, lists and dicts, not of "
             f"{type(value).__name__}: give the value itself"
@@ -348,11 +346,11 @@ def _hashable(key: Any) -> Any:
     return tuple(map(_hashable, key)) if isinstance(key, list) else key
 
 
-# Examined classes: a student's class with the face that drivers need around it.
+# Wrapped classes: a student's class behind the interface that drivers need.
 #
-# Everything that a driver asks of a protocol comes from the `ProtocolSpec`; the class
-# inside hears messages and verbs, and acts through a `Context` that looks at what it
-# does. An error inside becomes a `StudentError` with the author's own lines.
+# The `ProtocolSpec` supplies everything that a driver requires of a protocol. The
+# wrapped class receives messages and method calls, and acts through a `Context` that
+# validates its actions. Its errors become a `StudentError` with the student's lines.
 
 ALWAYS = ("bootstrap", "receive")
 ON_STREAMS = ("on_connected", "on_closed")
@@ -360,7 +358,7 @@ E = TypeVar("E", bound="Examined")
 
 
 class ExaminedContext:
-    """A context that looks at what goes out; a driver's own is behind it.
+    """A context that validates each action and forwards it to the driver's context.
 
     `me`, `rng`: as in `core.Context`.
     """
@@ -420,7 +418,7 @@ class ExaminedContext:
         self._inner.close(address_of(to))
 
     def _fit(self, message: Any) -> Any:
-        """Return the message, if it is one of the protocol's and fits its fields."""
+        """Validate a message's type and fields, and return it."""
         codec = self._spec.codec
         if type(message) not in self._spec.messages:
             reason = f"ctx.send takes {_listed(self._spec.messages)}, not {message!r}"
@@ -441,7 +439,7 @@ class Examined(Protocol):
 
     spec: ClassVar[ProtocolSpec]
     inside: ClassVar[type[Any]]
-    failure: StudentError | None = None  # the last thing that went wrong inside
+    failure: StudentError | None = None  # the wrapped class's latest error
 
     def __init__(self, ctx: Context, config: Any) -> None:
         super().__init__(ctx, config)
@@ -450,11 +448,11 @@ class Examined(Protocol):
 
     @classmethod
     def _may_meet(cls, address: Address) -> None:
-        """Be told of a node in the same run that runs another class."""
+        """Hook: register a node in the same run that runs another class."""
 
     @classmethod
     def _running(cls) -> AbstractContextManager[None]:
-        """Be told that the nodes made meanwhile are those of one run."""
+        """Hook: nodes created inside this context belong to one run."""
         return nullcontext()
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
@@ -476,11 +474,11 @@ class Examined(Protocol):
         self._do("on_closed", peer)
 
     def _ask(self, verb: str, *args: Any) -> Any:
-        """Call a verb; return a plain value."""
+        """Call a public method and return its result as a plain value."""
         return plain(self._do(verb, *args))
 
     def stop(self) -> None:
-        """Let the class inside say goodbye, if it has a word for it."""
+        """Call the wrapped class's ``stop`` method, if it has one."""
         if callable(getattr(self._inside, "stop", None)):
             self._do("stop")
 
@@ -488,20 +486,20 @@ class Examined(Protocol):
         return self._guard(method, getattr(self._inside, method), *args)
 
     def _guard(self, name: str, call: Callable[..., Any], *args: Any) -> Any:
-        """Call into the class inside, with a new account of what it sends."""
+        """Call the wrapped class with fresh send and timer counts; record errors."""
         self._own.sends = self._own.timers = 0
         try:
             with TURNS:
                 return call(*args)
         except RemoteProtocolError:
-            raise  # the author's way to count what a peer must not say
+            raise  # the student's way to report an invalid message from a peer
         except (Exception, Endless) as error:
             self.failure = student_error(error, f"{self.inside.__name__}.{name}")
             raise self.failure from error
 
 
 def examined(inside: type[Any], spec: ProtocolSpec) -> type[Examined]:
-    """Return a class that drivers can run, with a student's class inside.
+    """Wrap a student's class so that drivers can run it.
 
     Raises
     ------
@@ -520,7 +518,7 @@ def examined(inside: type[Any], spec: ProtocolSpec) -> type[Examined]:
 def with_face(
     kind: type[E], name: str, spec: ProtocolSpec, more: Mapping[str, Any]
 ) -> type[E]:
-    """Return a class with all that drivers ask of a protocol's, by its `spec`."""
+    """Subclass `kind` with the attributes and methods that `spec` describes."""
     verbs = {verb: partialmethod(kind._ask, verb) for verb in spec.verbs}
     face = {
         "codec": spec.codec, "carrier": spec.carrier, "Config": spec.config,
@@ -530,9 +528,9 @@ def with_face(
 
 
 def address_of(value: Any) -> Address:
-    """Return an address, rebuilt of built-in types.
+    """Validate an address and convert it to built-in types.
 
-    Raises `StudentError` if it is none: a host and a port.
+    Raises `StudentError` if it is not a (host, port) pair.
     """
     if isinstance(value, tuple) and len(value) == 2:
         host, port = value
@@ -549,10 +547,10 @@ def _listed(kinds: Iterable[type]) -> str:
     return " or ".join(f"a {one.__name__}" for one in kinds) or "nothing here"
 
 
-# Loops: a call that does not come to its end is ended from outside.
+# Infinite loops: a watchdog interrupts a call that does not return.
 #
-# Code under examination cannot look at itself while it loops. So each call into it is
-# a turn, and whoever can tell seconds looks whether it is still the same one.
+# Looping code cannot monitor itself. So each call into the code under test gets a
+# number, and a watchdog checks every second whether the same call is still running.
 
 
 class Endless(BaseException):
@@ -560,8 +558,8 @@ class Endless(BaseException):
 
 
 PATIENCE = 4
-"""Looks at one call, a second apart, after which it is taken for endless; an honest one
-takes milliseconds."""
+"""Number of watchdog checks, a second apart, after which a call counts as an infinite
+loop. A correct call takes milliseconds."""
 
 
 class Turns:
@@ -589,7 +587,7 @@ class Turns:
         self._now = 0
 
     def is_stuck(self) -> bool:
-        """Look at the call that goes on; return whether it has been there too often."""
+        """Record one watchdog check; return whether the current call has timed out."""
         same = self._now != 0 and self._now == self._seen
         self._looks = self._looks + 1 if same else 0
         self._seen = self._now
@@ -603,9 +601,9 @@ LOOK_S = 1.0
 
 @contextmanager
 def watched(patience: int = PATIENCE) -> Iterator[None]:
-    """Look at calls from a thread beside them, and end one that does not end itself.
+    """Run a watchdog thread that interrupts calls that do not return.
 
-    `Endless` comes out of here if the call ends in the very moment of that.
+    `Endless` can escape from here if a call returns just as it is interrupted.
     """
     if TURNS.is_watched:
         yield
@@ -625,10 +623,10 @@ def watched(patience: int = PATIENCE) -> Iterator[None]:
     finally:
         is_over.set()
         beside.join()
-        TURNS.ended = ()  # what comes next may have been mended
+        TURNS.ended = ()  # the code may be fixed before the next call
 
 
-# Failing code: what went wrong in a class under examination, in its author's words.
+# Student errors: report a failure with only the student's own traceback lines.
 
 KIT = Path(__file__).parents[1]
 MOST_FRAMES = 6
@@ -638,16 +636,16 @@ INSTEAD = {
     "random": "chance comes from self.ctx.rng",
     "time": "self.ctx.now() is the time, and self.ctx.after waits",
 }
-"""What a class uses in place of modules that it does not have."""
+"""Hints on what to use instead of modules that a protocol class cannot import."""
 
 
 class StudentError(LabError):
-    """Code under examination raised an error.
+    """The code under test raised an error.
 
     Attributes
     ----------
     own_lines : str
-        The lines of it that led there, the latest last; without the kit's.
+        The student's traceback lines, most recent last, without p2pkit's frames.
     """
 
     def __init__(self, sentence: str, own_lines: str = "") -> None:
@@ -660,7 +658,7 @@ class NotWritten(StudentError):
 
 
 class NeverEnds(StudentError):
-    """A call did not come to its end; nothing else is called in that examination."""
+    """A call did not return; no further calls are made in this check."""
 
 
 def student_error(error: BaseException, where: str) -> StudentError:
@@ -686,7 +684,7 @@ def student_error(error: BaseException, where: str) -> StudentError:
 
 
 def _innermost(error: BaseException, where: str) -> str:
-    """Return the name of the function that an error came from, in its class."""
+    """Return the qualified name of the innermost function that raised an error."""
     frames = traceback.extract_tb(error.__traceback__)
     owner = where.partition(".")[0]
     return f"{owner}.{frames[-1].name}" if frames and "." in where else where
@@ -706,7 +704,7 @@ def named(error: BaseException) -> str:
 
 
 def own_lines(error: BaseException) -> str:
-    """Return the lines of a traceback that are not the kit's, the latest last."""
+    """Format the traceback frames outside p2pkit, most recent last."""
     frames = traceback.extract_tb(error.__traceback__)
     theirs = [one for one in frames if not Path(one.filename).is_relative_to(KIT)]
     if isinstance(error, SyntaxError):
@@ -718,6 +716,6 @@ def own_lines(error: BaseException) -> str:
 
 
 def cut(text: str) -> str:
-    """Return a text as one truncated line."""
+    """Collapse a text to one line and truncate it."""
     line = " ".join(text.split())
     return line if len(line) <= MOST_TEXT else line[: MOST_TEXT - 3] + "..."

@@ -1,7 +1,7 @@
 """The survey: a few runs that measure a protocol before a `Nemesis` tests it.
 
 They show how fast it recovers from the loss of a node, how long its timers are, and
-which signals its nodes give. They have fixed seeds, so the result depends on the code
+which signals its nodes emit. They have fixed seeds, so the result depends on the code
 alone.
 """
 
@@ -33,10 +33,10 @@ PROBE_CALLS = 50
 """Calls per node in such a run."""
 
 LEAST_RECOVERY_S = 0.1
-"""Recovery time that is assumed for a protocol that needs none."""
+"""Minimum recovery time, assumed for a protocol that recovers instantly."""
 
 RECOVERIES, SETTLING = 16, 8
-"""Default duration of a run's faults, and of the rest of it, in recovery times."""
+"""Default duration of a run's fault phase and settling phase, in recovery times."""
 
 CALLS_PER_RECOVERY = 2
 """Default number of calls per node and recovery time."""
@@ -45,36 +45,36 @@ SURVEYS = "cut", "kill", "cut"
 """The faults of the runs in which signals are counted."""
 
 TIMER_SAMPLES = 20
-"""Number of times in such a run at which the pending timers are looked at."""
+"""Number of times that the pending timers are sampled in such a run."""
 
 MAX_TIMER = 64
 """Longest timer that a fault is made to outlast, in recovery times."""
 
 MAX_VALUES = 6
-"""Maximum number of values of an attribute for each of them to be a signal."""
+"""Maximum number of distinct values of an attribute for each to count as a signal."""
 
 
 class Mix(NamedTuple):
-    """What decides the run of a seed, other than randomness."""
+    """The parameters of one seed's run: durations, call rate and faults."""
 
     lasts_s: float  # of the workload and the faults
     settles_s: float
     rate_hz: float
     aims: tuple[Aim, ...] = ()
     favorite: str | None = None  # a method that is called more often than the others
-    burst: tuple[Signal, float] | None = None  # calls follow it with this probability
-    hop_s: float = 0.0  # the usual latency, by which a burst is spread
+    burst: tuple[Signal, float] | None = None  # trigger of calls, and its probability
+    hop_s: float = 0.0  # the typical latency, which spaces the calls of a burst
 
 
 class Survey(NamedTuple):
-    """What trial runs showed about a protocol."""
+    """The measurements of a protocol from the survey runs."""
 
     mix: Mix  # without aims
     recovery_s: float  # from the start, or the loss of the busiest node, to a success
-    latency_s: float  # the median of its messages
+    latency_s: float  # median message latency
     signals: dict[Signal, float]  # occurrences per run
-    sets_rate: bool  # whether the trial leaves the call rate open
-    timer_s: float = 0.0  # the longest timer, if the trial leaves its duration open
+    sets_rate: bool  # whether the trial left the call rate unset
+    timer_s: float = 0.0  # the longest timer, if the trial left its duration unset
     methods: tuple[str, ...] = ()  # of a dictionary workload
 
 
@@ -101,7 +101,7 @@ def survey(trial: Trial) -> Survey:
             Following(run, ((at_s, look) for at_s in times_s))
 
     for seed, do in enumerate(SURVEYS):
-        # Each node fails in turn, and so the important one does too.
+        # Fail each node in turn, so that a leader, if any, fails too.
         times_s = (lasts_s * turn / 6 for turn in range(1, 6))
         turns = (
             Aim(do, node=node % trial.nodes, at_s=at_s, lasts_s=2 * recovery_s)
@@ -118,7 +118,7 @@ def survey(trial: Trial) -> Survey:
 
 
 def _note_timers(run: Run, found_s: list[float]) -> None:
-    """Append how long each pending timer of a node has left."""
+    """Append the remaining time of each pending node timer to `found_s`."""
     scheduler = simulation_of(run).scheduler
     found_s += [
         at_s - scheduler.now_s
@@ -128,7 +128,7 @@ def _note_timers(run: Run, found_s: list[float]) -> None:
 
 
 def _worth_aiming(seen: Counter[Signal]) -> dict[Signal, float]:
-    """Keep a value as a signal only if it is one of a few, such as a role."""
+    """Return signals per run; drop state values unless they are few, like roles."""
     values = Counter(name for verb, name, _ in seen if verb == "becomes")
     return {
         Signal(verb, name, detail): count / len(SURVEYS)
@@ -170,7 +170,7 @@ def _recovery(trial: Trial) -> tuple[float, float]:
 def _reaction(
     trial: Trial, mix: Mix, since_s: float, but: int
 ) -> tuple[Played, list[float]]:
-    """Return a run, and how long its nodes other than `but` take to serve and talk."""
+    """Run a mix; time the first successes and messages of nodes other than `but`."""
     heard_s = [inf]
 
     def probe(run: Run) -> None:

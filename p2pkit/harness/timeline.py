@@ -30,19 +30,19 @@ MAX_CALLS = 100
 """Maximum number of calls in the part of a run that is shown."""
 
 MAX_MESSAGES = 2_000
-"""Maximum number of messages in it."""
+"""Maximum number of messages in the part of a run that is shown."""
 
 MAX_ITEMS = 6
 """Maximum number of changed items of one collection that are listed."""
 
 MAX_MARKS = 8
-"""Maximum number of unusual messages that are all marked as such."""
+"""Maximum number of unusual messages for which every one is highlighted."""
 
 MAX_DEADLINES = 10
-"""Maximum number of changes of a float, such as the end of a lease, that stand out."""
+"""Maximum number of changes of a float, such as a lease expiry, to highlight."""
 
 MAX_CHANGE = 60
-"""Maximum length of a changed value that is shown whole, with what has not changed."""
+"""Maximum length of a changed value that is shown in full, not as a diff."""
 
 LATE = 10
 """Multiple of the median latency from which a message counts as late."""
@@ -74,7 +74,7 @@ class Turn:
     at_s: float
     node: str
     lines: list[Remark] = field(default_factory=list)
-    is_routine: bool = True  # nothing came of it but more messages
+    is_routine: bool = True  # its only effect was more messages
 
 
 class Timeline:
@@ -153,7 +153,7 @@ class Timeline:
                 found.append(Hop(flight, *self._described(flight), mark))
         if sum(bool(one.mark) for one in found) <= MAX_MARKS or not self.has_state:
             return found
-        # Of many unusual messages, only those that changed something stand out.
+        # If many messages are unusual, highlight only those that changed state.
         changed = {(x.at_s, x.node) for x, _, matters in self._changes if matters}
         return [
             x if (x.flight.heard_s, x.flight.target) in changed else x._replace(mark="")
@@ -171,7 +171,7 @@ class Timeline:
 
     @cached_property
     def turns(self) -> list[Turn]:
-        """What happened, in order."""
+        """The actions of all nodes and the faults, in time order."""
         turns: dict[tuple[float, str], Turn] = {}
         for at_s, node, line, matters in self._lines():
             if self.has(at_s):
@@ -254,7 +254,7 @@ class Timeline:
 
     @cached_property
     def _changes(self) -> list[tuple[State, list[Remark], bool]]:
-        """Each later state of a node, what is new in it, and whether that matters."""
+        """Each state change of a node, its description, and whether it matters."""
         pairs, latest = [], dict[str, State]()
         for state in self.played.states:
             if before := latest.get(state.node):
@@ -262,7 +262,7 @@ class Timeline:
                 changed = [x for x in new | old if old.get(x) != new.get(x)]
                 pairs.append((state, old, changed))
             latest[state.node] = state
-        # What changes with most messages, such as a deadline, makes none stand out.
+        # Do not highlight values that change with most messages, such as a deadline.
         often = Counter(x for one, _, some in pairs if self.has(one.at_s) for x in some)
         messages = sum(self.has(one.at_s) for one in self.played.flights)
         most, found = max(20, messages // 4), []
@@ -288,7 +288,7 @@ class Timeline:
 
 
 def whole(value: Value | None) -> str:
-    """Return an attribute as one text."""
+    """Format an attribute's entire value as text."""
     if isinstance(value, dict):
         return "{" + ", ".join(f"{key}: {text}" for key, text in value.items()) + "}"
     return f"[{', '.join(value)}]" if isinstance(value, list) else value or "(unset)"
@@ -316,7 +316,7 @@ def _difference(name: str, old: Value | None, new: Value | None) -> Iterator[str
 
 
 def _change(old: str, new: str) -> str:
-    """Return two texts of a value; of long ones, the items that differ.
+    """Format an old and a new value; for long ones, show only the differing items.
 
     Examples
     --------

@@ -61,28 +61,28 @@ PART_S = 0.1
 """Seconds of work that a worker process is given at a time."""
 
 ALONE_S = 2.0
-"""Seconds of work below which starting worker processes does not pay."""
+"""Seconds of work below which worker processes are not worth starting."""
 
 USUAL_SEEDS = 30
-"""Minimum number of seeds that `Trial.check_often` plans by itself."""
+"""Minimum number of seeds that `Trial.check_often` runs by default."""
 
 MAX_COPIES = 60
-"""Messages that a `Nemesis` duplicates in a run; each can begin an endless exchange."""
+"""Maximum messages that a `Nemesis` duplicates per run; each may start a loop."""
 
 MAX_DRAWS = 10
 """Attempts to draw a value that has not been written yet."""
 
 FAVORITE = 4
-"""How many times as often as another method the favorite of a seed is called."""
+"""Weight of a seed's favorite method, relative to the other methods."""
 
 OVERTIMES = 4, 16, 64, 256
-"""Multiples of its settling time that a `Nemesis` gives a run that does not hold."""
+"""Multiples of the settling time by which a `Nemesis` extends a failing run."""
 
 MAX_OVERTIME_MESSAGES = 2_500
-"""Additional messages in one such attempt after which no longer one is made."""
+"""Number of extra messages in an extended run beyond which no longer one is tried."""
 
 FINAL_CALLS = 40
-"""Calls per method and node, at most, that wait for a success after a `Nemesis`."""
+"""Maximum calls per method and node that probe for recovery after a `Nemesis`."""
 
 T = TypeVar("T")
 
@@ -91,7 +91,7 @@ Arguments = Callable[[Rng], Any] | None
 
 
 class _Summary(NamedTuple):
-    """What is kept of one run among many."""
+    """The summary that is kept for each run of a search."""
 
     seed: int
     holds: bool | None
@@ -122,9 +122,9 @@ class Trial:
     nodes : int
         Number of nodes. Most bugs show with three, and show faster.
     rate_hz : float, optional
-        Calls per second, of all clients together: 20, or what a `Nemesis` finds fit.
+        Calls per second, of all clients together: 20, or chosen by a `Nemesis`.
     lasts_s : float, optional
-        Duration of the workload and the faults: 2, or what a `Nemesis` finds fit. The
+        Duration of the workload and the faults: 2, or chosen by a `Nemesis`. The
         run then settles for as long again.
     patience_s : float
         Timeout after which a generator client gives up on a call and continues.
@@ -204,7 +204,7 @@ class Trial:
         is_open = isinstance(chaos, Nemesis) and "lasts_s" in self.unset
         self.plan = arguments.planned_steps(plan, inf if is_open else 2 * lasts_s, Aim)
         self.aims = tuple(one for one in plan if isinstance(one, Aim))
-        # By default, whatever is sent during the workload arrives before the end.
+        # By default, every message sent during the workload arrives before the end.
         most_s = min(lasts_s, LONGEST_S)
         usual = Link(latency=Pareto(least_s=0.005, shape=1.0, most_s=most_s))
         self.link = link or usual
@@ -342,7 +342,7 @@ class Trial:
         return self._run(case, None, "virtual", watched)
 
     def _with_overtime(self, played: Played, watched: bool) -> Played:
-        """Return a longer run in which the failure has passed, or else `played`."""
+        """Return an extended run in which the failure clears, or else `played`."""
         case, claims = played.case, {one.claim for one in played.wrong}
         settles_s = self.mix(case.seed).settles_s
         for factor in OVERTIMES:
@@ -385,7 +385,7 @@ class Trial:
         """Run a case; with a `mix`, clients and aims add their steps to it."""
         link, usual_s = self.link, case.usual_s
         if case.ends_s and usual_s is not None and not case.odd:
-            # Unlike a book of fixed fates, a link lets faults such as `slow` act.
+            # Unlike fixed per-message delays, a link lets faults such as `slow` act.
             link, usual_s = Link(latency=Constant(usual_s)), None
         book = Book(f"{case.seed}/{case.luck}", usual_s, case.odd)
         if carrier == "virtual":
@@ -467,7 +467,7 @@ class Trial:
     def _clients(
         self, cluster: Cluster, case: Case, mix: Mix, added: list[Step]
     ) -> list[WaitingClient]:
-        """Start the calls that depend on what happens; some are put into `added`."""
+        """Start the clients and reactive calls; the latter are appended to `added`."""
         pace = Pace(lambda _: mix.rate_hz, self.patience_s, partial(gt, mix.lasts_s))
         if isinstance(self.chaos, Nemesis):
             calls = FINAL_CALLS * min(case.nodes, 10) * (len(self.calls) or 2)
@@ -563,7 +563,7 @@ class Trial:
     def _parts(
         self, seeds: list[int], most: int, stops: bool
     ) -> Iterator[list[_Summary]]:
-        """Run seeds in this process until they prove slow; then share them."""
+        """Run seeds in this process until they prove slow, then in worker processes."""
         began_s, done = monotonic(), 0
         while done < len(seeds):
             took_s = monotonic() - began_s
@@ -663,7 +663,7 @@ class Trial:
         AssertionError
             If too many runs fail.
         Inconclusive
-            If inconclusive runs, or too few seeds, leave the question open.
+            If inconclusive runs, or too few seeds, prevent a decision.
         """
         __tracebackhide__ = True
         wanted = "odds must be a probability above 0 and at most 1, such as 0.8"
@@ -710,7 +710,7 @@ class Broken(AssertionError):
 
 
 class Inconclusive(AssertionError):
-    """A trial neither holds nor fails; `played` is an inconclusive run, if any is."""
+    """A trial is inconclusive; `played` is an inconclusive run, if there is one."""
 
     def __init__(self, reason: str, trial: Trial, played: Played | None = None) -> None:
         super().__init__(reason)
@@ -756,7 +756,7 @@ def _drawn(draw: Arguments, rng: Rng) -> tuple[Any, ...]:
 
 
 def _unserved(calls: Sequence[Call], since_s: float = -inf) -> bool:
-    """Return whether a method has not succeeded since a time."""
+    """Return whether any method has had no successful call since `since_s`."""
     done = {x.verb for x in calls if x.outcome == "ok" and x.began_s >= since_s}
     return not done or done != {one.verb for one in calls}
 

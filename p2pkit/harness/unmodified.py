@@ -1,4 +1,4 @@
-"""What trials do differently for unmodified asyncio code.
+"""Special handling in trials for unmodified asyncio code.
 
 Such a program may iterate a set of strings, whose order follows the *hash seed* that
 Python draws when a process starts. A seed gives the same run only under one hash seed.
@@ -32,7 +32,7 @@ def hash_seed() -> int | None:
 
 
 def replay_advice(protocol: type[Any]) -> str:
-    """Return a line break and what else a replay needs, or "" if it needs nothing."""
+    """Return a line that says which hash seed a replay needs, or "" if none."""
     if not is_asyncio(protocol) or (seed := hash_seed()) == 0:
         return ""
     if seed is not None:
@@ -45,7 +45,7 @@ def replay_advice(protocol: type[Any]) -> str:
 
 
 def overtime_s(protocol: type[Any], cluster: Cluster) -> float:
-    """Return how long a run must go on to see whether its failed tasks are awaited."""
+    """Return the extra run time needed to see whether failed tasks get awaited."""
     if not is_asyncio(protocol):
         return 0.0
     if cluster.run.is_virtual:
