@@ -537,24 +537,24 @@ def _why_other_residue(mean: float, law: float) -> str:
     )
 
 
-# Checks 3.1 to 3.3: anti-entropy, which reaches those whom rumors miss.
+# Checks 3.1 to 3.3: anti-entropy, which reaches the nodes that rumors miss.
 
 THIRD = b"fog at the cape"
 
 CUT_S, HEALS_S = 2.0, 12.0
 
 PERIODS = 30
-"""Periods of repair after the cut is mended, until a run ends."""
+"""Number of repair periods from the healing of the partition to the end of a run."""
 
 SETTLES = Bands(((2.0, 1.0), (3.0, 0.6), (5.0, 0.3)), floor=0.0)
 
 REFERENCE_PERIODS = 3.0
-"""Periods that the reference takes until nobody lacks anything: 2.4 on average and 4.8
-at most, at 48 to 120 stations with 4 to 6 peers each, in 150 runs."""
+"""Repair periods that the reference solution needs to converge: 2.4 on average and at
+most 4.8, over 150 runs of 48 to 120 stations with 4 to 6 peers each."""
 
 SETTLED_S, IDLE_PERIODS = 12.0, 10
-"""When a text that was published at the beginning has come to rest, and how long we
-look then."""
+"""Time by which a rumor published at the start has stopped spreading, and the number of
+periods observed after that."""
 
 IDLE = Bands(((1.02, 1.0), (1.3, 0.5), (2.0, 0.2)), floor=0.9)
 
@@ -598,7 +598,7 @@ def compares(subject: Subject, case: Case) -> Verdict:
 
 
 def _makes_up(node: OneNode, ours: tuple[bytes, ...]) -> tuple[Finding, Finding]:
-    """Judge what it says to a digest that holds one of ours, and one that is new."""
+    """Check the reply to a digest that lists one known rumor and one unknown one."""
     third = rumor_id(THIRD)
     mixed = node.hear(2, Digest(tuple(sorted((ours[0], third)))))
     asked = [one.message for one in mixed if isinstance(one.message, Want)]
@@ -686,9 +686,9 @@ def idles(subject: Subject, case: Case) -> Verdict:
 
 
 def cut_scenario(case: Case, seed: int) -> Scenario:
-    """Return a run in which two halves write while they do not hear each other.
+    """Return a scenario in which both sides of a partition publish a rumor.
 
-    One station is killed meanwhile, and begins again with nothing when the cut ends.
+    One station crashes meanwhile and restarts empty when the partition heals.
     """
     nodes, config = case["nodes"], config_of(case)
     half, (news, other) = nodes // 2, texts_of(seed)
@@ -708,7 +708,7 @@ def cut_scenario(case: Case, seed: int) -> Scenario:
 
 
 def _texts(said: list[Said]) -> list[bytes]:
-    """Return the ids of the texts that were told, in order."""
+    """Return the rumor ids of the `Tell` messages, in order."""
     return [rumor_id(one.message.body) for one in said if isinstance(one.message, Tell)]
 
 
@@ -717,14 +717,14 @@ def _links(case: Case, seed: int) -> topologies.Links:
 
 
 def _holders(run: Run) -> dict[tuple[str, bytes], float]:
-    """Return who was told which text, and when, by the journal."""
+    """Return when each node first received each rumor, according to the journal."""
     scenario = run.scenario
     held = {(scenario.name(act.node), act.args[0]): act.at_s for act in scenario.acts}
     texts = _published(run)
     reborn = scenario.name(scenario.nodes - 1)
     for entry in run.journal.of("heard", Tell):
         if entry.node == reborn and entry.at_s < HEALS_S:
-            continue  # it lost this again when it was killed
+            continue  # lost when the node crashed
         if entry.message.body in texts:
             held.setdefault((entry.node, entry.message.body), entry.at_s)
     return held
@@ -758,13 +758,13 @@ def _missing(run: Run) -> tuple[tuple[float, float], ...]:
     return ((0.0, float(total)), *points[:: max(1, len(points) // 100)], points[-1])
 
 
-# Checks 4.1 to 4.3: the same again, with losses, and on sockets.
+# Checks 4.1 to 4.3: determinism, packet loss, and real sockets.
 
 LOSSY_S = 20.0
-"""Seconds within which everybody must know: twenty periods of repair."""
+"""Deadline for all nodes to receive the rumor: 20 repair periods."""
 
 ODDS = 0.5
-"""Share of all runs there could be that must go well, as eight of them show it."""
+"""Minimum success probability of a run, estimated from a sample of eight."""
 
 SOCKETS = 8
 
@@ -787,10 +787,10 @@ def repeats(subject: Subject, case: Case) -> Verdict:
         f"more than half of {case['nodes']} stations",
         f"{len(informed(run, Tell))} stations",
         "does Repair still pass rumors on, as Monger does?",
-        0.0,  # a condition, and no merit
+        0.0,  # a precondition; it earns no points
     )
     again = same_again(repair, scenario, run)
-    if not spread.holds:  # silence is always the same
+    if not spread.holds:  # a silent protocol is trivially deterministic
         again = Finding(again.claim, 0.0, again.expected, "nothing to compare")
     return Verdict((spread, again), case.seed, run.last_events())
 
@@ -871,22 +871,22 @@ def _both_everywhere(run: Run) -> bool:
 
 
 def _told(run: Run) -> set[tuple[str, bytes]]:
-    """Return who was told what was published, by the journal, and where it began."""
+    """Return (node, rumor) for every rumor that a node published or received."""
     began = {(run.scenario.name(act.node), act.args[0]) for act in run.scenario.acts}
     texts = {text for _, text in began}
     heard = {(one.node, one.message.body) for one in run.journal.of("heard", Tell)}
     return began | {one for one in heard if one[1] in texts}
 
 
-# Questions 5.1 to 5.4: about the student's own run, which is made again here.
+# Questions 5.1 to 5.4: about the student's own run, which is repeated here.
 
 RUN_S = 3.0
 
 
 def own_run(subject: Subject, case: Case) -> Run:
-    """Run the student's own `Push` with the student's own seed.
+    """Run the student's `Push` with the student's seed.
 
-    Raises `LabError` if it does not come to its end, or hardly spreads.
+    Raises `LabError` if the run does not finish or the rumor barely spreads.
     """
     push = subject.protocol("Push", SPEC)
     nodes = case["nodes"]

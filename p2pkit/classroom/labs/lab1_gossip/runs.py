@@ -1,4 +1,4 @@
-"""What the checks of lab 1 read in a run."""
+"""Helpers that the checks of lab 1 use to analyze a run."""
 
 from __future__ import annotations
 
@@ -9,37 +9,36 @@ from typing import Any
 from p2pkit.core.driver import seeded
 from p2pkit.harness import Overlay, Run
 
-# What the checks of lab 1 read in a run.
+# Statistical margins of the checks.
 
 SPREADS: Mapping[int, float] = {2: 0.08, 3: 0.04}
 
 SPREAD = 0.022
-"""Standard deviation of the share that hears it from run to run, by the c of
-``s = exp(-c (1 - s))``, and for higher ones: measured on the reference at 48 stations,
-over 200 seeds. It falls with the root of their number."""
+"""Standard deviation of the coverage between runs, by the c of ``s = exp(-c (1 - s))``,
+and for any higher c. Measured on the reference solution at 48 stations over 200 seeds;
+it falls with the square root of the number of stations."""
 
 MEASURED_AT = 48
 
 DEVIATIONS = 4.0
-"""So far a right solution is off once in sixteen thousand cases."""
+"""Margin in standard deviations: a correct solution fails once in 16,000 cases."""
 
 SLACK = 0.012
-"""What a few dozen stations differ from the law of infinitely many: the reference
-differs by 1.1 % at 48 stations with c = 2, and by less elsewhere."""
+"""Allowance for finite size, since the theory assumes infinitely many stations: the
+reference solution is off by 1.1 % at 48 stations with c = 2, and by less elsewhere."""
 
 
 def room_for(c: int, nodes: int, runs: int) -> float:
-    """Return how far the mean of some runs may be from the law.
+    """Return how far the mean over `runs` runs of `nodes` nodes may be from theory.
 
-    `c`: tellings that the law reckons with: the fanout, or k + 1. `nodes`, `runs`: how
-    many.
+    `c` is the number of copies sent per informed node: the fanout, or k + 1.
     """
     spread = SPREADS.get(c, SPREAD) * sqrt(MEASURED_AT / nodes)
     return SLACK + DEVIATIONS * spread / sqrt(runs)
 
 
 def informed(run: Run, tell: type[Any], origin: int = 0) -> set[str]:
-    """Return who was told what was published, by the journal, and where it began."""
+    """Return the origin and the nodes that received its rumor, per the journal."""
     texts = [act.args[0] for act in run.scenario.acts[:1]]  # none in an empty run
     told = {
         one.node for one in run.journal.of("heard", tell) if one.message.body in texts
@@ -48,14 +47,14 @@ def informed(run: Run, tell: type[Any], origin: int = 0) -> set[str]:
 
 
 def texts_of(seed: int) -> tuple[bytes, bytes]:
-    """Return the texts of a run: who has not heard them cannot tell them."""
+    """Return two random rumor texts, which a node cannot guess without receiving."""
     rng = seeded(seed, "texts")
     storm, ice = (rng.randrange(10**6) for _ in range(2))
     return b"storm no. %06d" % storm, b"ice no. %06d" % ice
 
 
 def map_of(run: Run, tell: type[Any], title: str) -> Overlay:
-    """Return a picture of who heard it, and from whom first."""
+    """Return a picture of the nodes reached, each linked to its first sender."""
     heard, first = informed(run, tell), run.journal.first_heard(tell)
     groups = {n: "informed" if n in heard else "not reached" for n in run.names}
     links = tuple((one.peer, name) for name, one in first.items())

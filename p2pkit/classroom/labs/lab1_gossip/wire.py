@@ -1,4 +1,4 @@
-"""What the stations of lab 1 say to each other, and what they are given."""
+"""Messages, settings and the base class of the stations of lab 1."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from p2pkit.harness import ProtocolSpec
 ID_BYTES = 8
 MAX_BODY_BYTES = 200
 MAX_IDS = 64
-"""Ids in one message at most: 64 of 8 bytes each fit a datagram twice over."""
+"""Maximum ids per message: 64 ids of 8 bytes fill less than half a datagram."""
 
 RumorId = Annotated[bytes, Meta(min_length=ID_BYTES, max_length=ID_BYTES)]
 RumorIds = Annotated[tuple[RumorId, ...], Meta(max_length=MAX_IDS)]
@@ -23,32 +23,32 @@ Hops = Annotated[int, Meta(ge=0, le=65_535)]
 
 
 class Tell(Message, frozen=True):
-    """The news, and how many times it has been passed on."""
+    """A rumor, with the number of times that it has been forwarded."""
 
     body: Body
     hops: Hops = 0
 
 
 class Known(Message, frozen=True):
-    """Answer to a telling: I knew that already."""
+    """The reply to a duplicate `Tell`: the sender already knows the rumor."""
 
     rumor: RumorId
 
 
 class Digest(Message, frozen=True):
-    """The ids of all the news I hold, sorted; you are welcome to compare."""
+    """The sorted ids of all rumors that the sender holds, for comparison."""
 
     rumors: RumorIds
 
 
 class Want(Message, frozen=True):
-    """Answer to a digest: please tell me these, sorted."""
+    """The reply to a digest: the sorted ids of the rumors that the sender lacks."""
 
     rumors: RumorIds
 
 
 class Learned(Event, frozen=True):
-    """A station heard a rumor for the first time, after so many hops."""
+    """A station received a rumor for the first time, after `hops` hops."""
 
     rumor: bytes
     hops: int
@@ -57,16 +57,16 @@ class Learned(Event, frozen=True):
 class Config(Settings, frozen=True, kw_only=True):
     """Settings of a station."""
 
-    fanout: Annotated[int, Meta(ge=1, le=64)] = 3  # peers that `Push` tells
-    # Answers of ``Known`` after which `Monger` loses interest
+    fanout: Annotated[int, Meta(ge=1, le=64)] = 3  # recipients of a `Push`
+    # Number of ``Known`` replies after which `Monger` stops sending a rumor
     k: Annotated[int, Meta(ge=1, le=100)] = 2
-    # Seconds between two rounds of telling, and of comparing
+    # Seconds between rounds of rumor mongering, and between digest exchanges
     round_s: Annotated[float, Meta(gt=0.0)] = 0.2
     repair_s: Annotated[float, Meta(gt=0.0)] = 1.0
 
 
 class Station:
-    """What your classes begin with: a context, settings, and peers to talk to.
+    """Base class for your nodes: a context, settings, and peers to talk to.
 
     Attributes
     ----------
@@ -76,7 +76,7 @@ class Station:
     config : Config
         Settings.
     view : tuple of Address
-        The peers that this station may talk to; itself is not among them.
+        The peers that this station may send to, excluding itself.
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
@@ -84,24 +84,24 @@ class Station:
         self.view: tuple[Address, ...] = ()
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
-        """Keep the contacts as the view, and begin."""
+        """Store the contacts as the view, and call `begin`."""
         self.view = tuple(contacts)
         self.begin()
 
     def begin(self) -> None:
-        """Begin, once the view is there: the place to set the first timer."""
+        """Start the protocol once the view is set; override to set the first timer."""
 
     def pick(self, count: int = 1) -> list[Address]:
-        """Return `count` different peers of the view at random, or all there are."""
+        """Return `count` distinct random peers of the view, or all if it has fewer."""
         return self.ctx.rng.sample(self.view, min(count, len(self.view)))
 
     def somewhen(self, period_s: float) -> float:
-        """Return a random moment of a period, so that not all stations act at once."""
+        """Return a random delay within a period, to desynchronize the stations."""
         return self.ctx.rng.random() * period_s
 
 
 def rumor_id(body: bytes) -> bytes:
-    """Return the id of a text: a hash, so no other text can have that id.
+    """Return the id of a rumor: a collision-resistant hash of its text.
 
     Examples
     --------
@@ -112,13 +112,13 @@ def rumor_id(body: bytes) -> bytes:
 
 
 class Parameters(Settings, frozen=True, kw_only=True):
-    """What differs from student to student."""
+    """The parameters that differ per student."""
 
-    nodes: int  # stations on your coast
+    nodes: int  # stations in your network
     # As in `Config`
     fanout: int
     k: int
-    degree: int  # peers that each station has in the part on repair
+    degree: int  # peers per station in the repair exercise
     seed: int  # of the run that the questions are about
 
 
@@ -143,5 +143,5 @@ SPEC = ProtocolSpec(
 
 
 def config_of(case: Any) -> Config:
-    """Return the settings of a case."""
+    """Return the node settings for a test case."""
     return Config(fanout=case["fanout"], k=case["k"])

@@ -1,4 +1,4 @@
-"""Lab 2, search: floods, expanding rings, and walkers."""
+"""Lab 2, search: flooding, expanding-ring search, and random walks."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ __all__ = [
     "LAB", "Config", "Found", "Hit", "Library", "Parameters", "Query", "Walk",
     "who_was_asked",
 ]  # fmt: skip
-# Not `open`: whoever imports all must not lose Python's own.
+# `open` is left out so that `import *` does not shadow the built-in.
 
 LAB = Lab(
     slug="lab2_search",
@@ -37,6 +37,6 @@ open = opening(__name__)
 
 
 def who_was_asked(run: Run) -> Drawn:
-    """Draw who was asked in a run, and by whom first."""
+    """Draw which nodes received the query in a run, and from which peer first."""
     askers = (act.node for act in run.scenario.acts if act.verb == "search")
     return Drawn(map_of(run, next(askers, 0), "The path of the query"))

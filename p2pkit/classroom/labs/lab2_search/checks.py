@@ -1,4 +1,4 @@
-"""The checks of lab 2: floods, the expanding ring, walkers, and questions."""
+"""Checks of lab 2: flooding, expanding-ring search, random walks, and questions."""
 
 from __future__ import annotations
 
@@ -245,7 +245,7 @@ def _asked(node: OneNode, case: Case) -> list[Said]:
 
 
 def _own_question(subject: Subject, case: Case) -> Finding:
-    """Judge what leaves the library that asks."""
+    """Check the queries that the origin of a search sends."""
     node = _one(subject, case)
     said = _asked(node, case)
     me = node.ctx.me.address
@@ -372,7 +372,7 @@ def costs_rings(subject: Subject, case: Case) -> Verdict:
 
 
 class _Search(NamedTuple):
-    """One search, and what it had to cost: the rings needed, and one flood."""
+    """One ring search, with its cost, its minimum cost, and the cost of a flood."""
 
     run: Run
     asker: int
@@ -390,7 +390,7 @@ def _search(ring: type[Any], case: Case, seed: int) -> _Search:
     laws = floods(graph_of(links), asker, config.ttls)
     farthest = laws[max(config.ttls)]
     nearest = min(farthest.depth.get(holder, case["nodes"]) for holder in holders)
-    # A ring is needed as long as the one before did not reach the nearest holder.
+    # A ring is needed if the previous one did not reach the nearest holder.
     before = (0, *config.ttls)
     needed = [t for t, b in zip(config.ttls, before, strict=False) if b < nearest]
     must = sum(laws[ttl].messages for ttl in needed)
@@ -427,19 +427,19 @@ WAYS_ON = 6
 TRIALS = 60
 
 SLACK = 0.01
-"""What the oracle's own mean may be off, as a share of the network."""
+"""Allowed error of the oracle's mean coverage, as a share of the network."""
 
 SURE = 4.0
-"""Standard deviations: a right solution is off once in sixteen thousand cases."""
+"""Margin in standard deviations: a correct solution fails once in 16,000 cases."""
 
 MEETS_SPREAD = 0.065
-"""Standard deviation of the share met, from run to run, at 40 to 80 libraries."""
+"""Standard deviation of the share visited, between runs, at 40 to 80 libraries."""
 
 COST_SPREAD = 0.32
-"""Standard deviation of what a search costs, as a share of its mean."""
+"""Standard deviation of the cost of a search, relative to its mean."""
 
 ORACLES = 10
-"""Walks of the oracle's own in each network."""
+"""Number of reference searches that the oracle simulates per network."""
 
 
 @check(
@@ -568,7 +568,7 @@ def costs_steps(subject: Subject, case: Case) -> Verdict:
     spent, found = (sum(column) for column in list(zip(*searches, strict=True))[1:3])
     must, should = (sum(column) for column in list(zip(*searches, strict=True))[3:])
     bands = _bands(runs)
-    # The oracle's own walks never met one that it cannot miss: the rule of succession.
+    # Rule of succession: success is not certain even if the oracle never missed.
     tried = runs * ORACLES
     least = max(1, fewest(runs, (should * ORACLES + 1) / (tried + 2)))
     findings = (
@@ -590,13 +590,13 @@ def costs_steps(subject: Subject, case: Case) -> Verdict:
 
 
 def _bands(runs: int) -> Bands:
-    """Return bands whose first one holds for ideal walkers, also in few searches."""
+    """Return cost bands wide enough that ideal walkers pass with few searches."""
     first = 1 + SURE * COST_SPREAD / sqrt(runs)
     return Bands(((first, 1.0), (1.4 * first, 0.5), (2.0 * first, 0.2)), floor=0.3)
 
 
 class _Hunt(NamedTuple):
-    """One search, and what ideal walkers need and find in that network, on average."""
+    """One search, with the mean cost and hit rate of ideal walkers in its network."""
 
     run: Run
     spent: int
@@ -617,7 +617,7 @@ def _hunt(walkers: type[Any], case: Case, seed: int) -> _Hunt:
 
 
 def _walked(walkers: type[Any], case: Case, seed: int) -> tuple[Run, int]:
-    """Return a run in which nobody has what is looked for, and who asked."""
+    """Run a search for a title that no node has; return the run and the origin."""
     asker = seed % case["nodes"]
     scenario = search(network_of(case, seed), seed, config_of(case), asker)
     return play_whole(walkers, scenario), asker
@@ -630,7 +630,7 @@ def _walker(subject: Subject, case: Case, seed: int | None = None) -> OneNode:
 
 
 def _oracles(seed: int) -> list[Rng]:
-    """Return generators for the oracle's own walks in a network."""
+    """Return one random generator for each of the oracle's searches."""
     return [seeded(seed, "oracle", number) for number in range(ORACLES)]
 
 
@@ -643,7 +643,7 @@ def _ways(links: Links) -> dict[int, list[int]]:
 
 
 def _walk(ways: dict[int, list[int]], asker: int, most: int, rng: Rng) -> list[int]:
-    """Return whom a random walker meets that does not turn back."""
+    """Return the nodes visited by a non-backtracking random walk."""
     met, before, here = [], -1, asker
     for _ in range(most):
         others = [one for one in ways[here] if one != before] or ways[here]
@@ -662,7 +662,7 @@ def _met(run: Run, asker: int, case: Case, rng: Rng) -> float:
 def _cost(
     links: Links, asker: int, holders: list[int], case: Case, rng: Rng
 ) -> tuple[int, bool]:
-    """Return what a search costs an ideal crowd of walkers, and whether it finds."""
+    """Return the cost of a search by ideal walkers, and whether it finds the title."""
     ways, cost, hit = _ways(links), 0, False
     for _ in range(case["walkers"]):
         met = _walk(ways, asker, case["steps"], rng)
@@ -672,10 +672,10 @@ def _cost(
     return cost, hit
 
 
-# Checks 4.1 to 4.4: the same again, with losses and deaths, and on sockets.
+# Checks 4.1 to 4.4: determinism, packet loss, crashes, and real sockets.
 
 ODDS = 0.5
-"""Share of all searches there could be that must succeed, as the runs show it."""
+"""Minimum success probability of a search, estimated from the runs."""
 
 SIDE, SOCKETS_S = 4, 4.0
 
@@ -788,13 +788,13 @@ def _is_over(run: Run) -> bool:
     return bool(entries) and run.journal.now() - entries[-1].at_s > 0.1
 
 
-# Questions 5.1 to 5.4: about the student's own flood, which is made again here.
+# Questions 5.1 to 5.4: about the student's own flood, which is repeated here.
 
 
 def own_run(subject: Subject, case: Case) -> Run:
-    """Run the student's own `Flood` in the student's own network.
+    """Run the student's `Flood` in the student's network.
 
-    Raises `LabError` if it does not come to its end.
+    Raises `LabError` if the run does not finish.
     """
     flood = subject.protocol("Flood", SPEC)
     links = network_of(case, case["seed"])

@@ -1,4 +1,4 @@
-"""What the checks of lab 2 run, and what they read in a run."""
+"""Scenarios for the checks of lab 2, and helpers to analyze their runs."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def search(
     holders: Iterable[int] = (),
     **changes: Any,
 ) -> Scenario:
-    """Return a run in which one library asks for a title that `holders` have."""
+    """Return a scenario in which one library searches for a title of `holders`."""
     acts = [Act(0.0, holder, "share", (TITLE,)) for holder in holders]
     scenario = Scenario(
         nodes=1 + max(max(pair) for pair in links), seed=seed, config=config,
@@ -39,9 +39,9 @@ def graph_of(links: Links) -> Any:
 
 
 def depths(run: Run, asker: int) -> dict[int, int]:
-    """Return who was asked by a flood, and over how many links at least.
+    """Return the nodes that a flood reached, each with its minimum hop count.
 
-    What counts is what was heard, by the journal; the asker is there with 0.
+    Counts only queries that the journal shows as received; the origin has depth 0.
     """
     number = {name: i for i, name in enumerate(run.names)}
     met = {asker: 0}
@@ -53,9 +53,9 @@ def depths(run: Run, asker: int) -> dict[int, int]:
 
 
 def was_found(run: Run, asker: int) -> bool:
-    """Return whether a hit came home from who has the title, and the asker says so.
+    """Return whether the origin received a hit from a holder and reports it.
 
-    What the asker says alone would prove nothing.
+    The origin's report alone would prove nothing.
     """
     shares = [act for act in run.scenario.acts if act.verb == "share"]
     holders = {run.scenario.name(act.node) for act in shares}
@@ -68,12 +68,12 @@ def was_found(run: Run, asker: int) -> bool:
 
 
 def visited(run: Run, asker: int) -> set[str]:
-    """Return who was asked by a walker, and who sent them out."""
+    """Return the nodes that the walkers visited, including the origin."""
     return {run.names[asker], *(one.node for one in run.journal.of("heard", Walk))}
 
 
 def map_of(run: Run, asker: int, title: str) -> Overlay:
-    """Return a picture of who was asked, and by whom first."""
+    """Return a picture of the nodes queried, each linked to its first sender."""
     first = {**run.journal.first_heard(Walk), **run.journal.first_heard(Query)}
     groups = {n: "asked" if n in first else "not asked" for n in run.names}
     groups[run.names[asker]] = "asker"
@@ -81,6 +81,6 @@ def map_of(run: Run, asker: int, title: str) -> Overlay:
     return Overlay(f"{title}: {len(first)} of {len(groups)}", groups, links)
 
 
-# What the checks of lab 2 run, and what they read in a run.
+# A title that some libraries share, and one that none has.
 
 TITLE, ABSENT = "Moby-Dick", "The book of sand"

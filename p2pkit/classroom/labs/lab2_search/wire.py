@@ -1,4 +1,4 @@
-"""What the libraries of lab 2 say to each other, and what they are given."""
+"""Messages, settings and the base class of the libraries of lab 2."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ class Query(Message, frozen=True):
     """A flooded query: its origin, its title, and its remaining TTL."""
 
     id: QueryId  # drawn at random by the asker
-    text: Text  # the title that is looked for
+    text: Text  # the title searched for
     asker: Address  # where hits go
-    ttl: Count  # links that it may cross, the one that it comes by included
-    hops: Count = 0  # links that it has crossed before
+    ttl: Count  # remaining hops, including the current one
+    hops: Count = 0  # hops taken before the current one
 
 
 class Walk(Message, frozen=True):
@@ -47,14 +47,14 @@ class Walk(Message, frozen=True):
 
 
 class Hit(Message, frozen=True):
-    """Answer to who asks: I have it, and the question came to me over so many links."""
+    """A reply to the origin: the sender has the title and is `hops` hops away."""
 
     text: Text
     hops: Count
 
 
 class Found(Event, frozen=True):
-    """A hit has come home."""
+    """The origin of a search received a hit."""
 
     text: str
     hops: int
@@ -63,17 +63,17 @@ class Found(Event, frozen=True):
 class Config(Settings, frozen=True, kw_only=True):
     """Settings of a library."""
 
-    ttl: Annotated[int, Meta(ge=1, le=255)] = 7  # how far `Flood` asks
-    ttls: tuple[int, ...] = (1, 2, 3, 5)  # how far `Ring` asks, one after the other
-    # Seconds that `Ring` waits for a hit before it asks farther
+    ttl: Annotated[int, Meta(ge=1, le=255)] = 7  # the TTL of `Flood`
+    ttls: tuple[int, ...] = (1, 2, 3, 5)  # the successive TTLs of `Ring`
+    # Seconds that `Ring` waits for a hit before it tries the next TTL
     patience_s: Annotated[float, Meta(gt=0.0)] = 1.0
-    # How many `Walkers` send out, and links that each may cross
+    # Number of walkers that `Walkers` sends, and maximum hops of each
     walkers: Annotated[int, Meta(ge=1, le=64)] = 4
     steps: Annotated[int, Meta(ge=1, le=10_000)] = 10
 
 
 class Library:
-    """What your classes begin with: titles on a shelf, and neighbors to ask.
+    """Base class for your nodes: shared titles, and neighbors to query.
 
     Attributes
     ----------
@@ -83,11 +83,11 @@ class Library:
     config : Config
         Settings.
     view : tuple of Address
-        The neighbors; only they are ever asked. Hits go straight to the asker.
+        The neighbors; queries go only to them. Hits go straight to the asker.
     shelf : dict
-        The titles that are here.
+        The titles that this library shares.
     hits : dict
-        By title, how many hits have arrived.
+        The number of hits received, by title.
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
@@ -97,11 +97,11 @@ class Library:
         self.hits: dict[str, int] = {}
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
-        """Keep the contacts as neighbors."""
+        """Store the contacts as neighbors."""
         self.view = tuple(contacts)
 
     def share(self, text: str) -> None:
-        """Put a title on the shelf."""
+        """Share a title."""
         self.shelf[text] = True
 
     def found(self, text: str) -> int:
@@ -113,7 +113,7 @@ class Library:
         return self.ctx.rng.randbytes(ID_BYTES)
 
     def receive(self, sender: Address, message: Query | Walk | Hit) -> None:
-        """Handle one message: yours are `on_query` and `on_walk`."""
+        """Dispatch a message; you implement `on_query` and `on_walk`."""
         if isinstance(message, Hit):
             self.hits[message.text] = self.hits.get(message.text, 0) + 1
             self.ctx.emit(Found(message.text, message.hops))
@@ -123,14 +123,14 @@ class Library:
             self.on_walk(sender, message)
 
     def on_query(self, sender: Address, query: Query) -> None:
-        """Handle a flooded query; here nothing happens."""
+        """Handle a flooded query; does nothing by default."""
 
     def on_walk(self, sender: Address, walk: Walk) -> None:
-        """Handle a random walker; here nothing happens."""
+        """Handle a random walker; does nothing by default."""
 
 
 class Parameters(Settings, frozen=True, kw_only=True):
-    """What differs from student to student."""
+    """The parameters that differ per student."""
 
     # Libraries in your network, and neighbors of each
     nodes: int
@@ -138,7 +138,7 @@ class Parameters(Settings, frozen=True, kw_only=True):
     # As in `Config`
     walkers: int
     steps: int
-    asker: int  # who asks in your own run
+    asker: int  # origin of the search in your own run
     seed: int  # of your network, and of your own run
 
 
@@ -163,14 +163,14 @@ SPEC = ProtocolSpec(
 )
 
 FAR = 100
-"""A TTL that is no limit in networks of a hundred."""
+"""A TTL that is effectively unlimited in networks of about 100 nodes."""
 
 
 def config_of(case: Any, **changes: Any) -> Config:
-    """Return the settings of a case."""
+    """Return the node settings for a test case."""
     return Config.of(Config(walkers=case["walkers"], steps=case["steps"]), **changes)
 
 
 def network_of(case: Any, seed: int) -> topologies.Links:
-    """Return a random network in which all have equally many neighbors."""
+    """Return a random regular graph: all nodes have the same degree."""
     return topologies.regular(case["nodes"], case["degree"], seed)

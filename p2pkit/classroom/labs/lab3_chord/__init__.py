@@ -1,4 +1,4 @@
-"""Lab 3, Chord: a ring in which everybody finds the owner of a key."""
+"""Lab 3, Chord: a ring in which any node can look up the owner of a key."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The checks of lab 3: intervals, one member, whole rings, and questions."""
+"""Checks of lab 3: intervals, a single member, whole rings, and questions."""
 
 from __future__ import annotations
 
@@ -54,12 +54,12 @@ from p2pkit.harness import (
 RING = ("Ring", "within")
 FINGERED = ("Fingered", *RING)
 LASTING = ("Lasting", *FINGERED)
-"""What a class is made of: a mistake in one of these can show in it."""
+"""The names that each class depends on: a bug in any of them can fail its checks."""
 
-# Checks 1.1 and 1.2: what lies between two ids, and whose a key is.
+# Checks 1.1 and 1.2: intervals on the ring, and key ownership.
 
 SMALL_BITS = 4
-"""A ring on which every question can be asked: 16 ids, 4,096 intervals and places."""
+"""A ring small enough to test exhaustively: 16 ids, 4,096 (interval, id) pairs."""
 
 KEYS = 200
 
@@ -77,7 +77,7 @@ def owner_of(key: int, ids: Iterable[int]) -> int:
 
 
 def next_of(ids: Iterable[int]) -> dict[int, int]:
-    """Return who comes next around the ring, by id.
+    """Return a mapping from each id to its successor on the ring.
 
     Examples
     --------
@@ -89,7 +89,7 @@ def next_of(ids: Iterable[int]) -> dict[int, int]:
 
 
 def walk(after: int, upto: int, bits: int) -> list[int]:
-    """Return the places of ``(after, upto]``, walked one by one.
+    """Return the ids in ``(after, upto]`` by enumerating them.
 
     Examples
     --------
@@ -169,7 +169,7 @@ def hands_over(subject: Subject, case: Case) -> Verdict:
 
 
 class _Range:
-    """The places of ``(after, upto]``, without walking them."""
+    """The ring interval ``(after, upto]``, with a constant-time membership test."""
 
     def __init__(self, after: int, upto: int, bits: int) -> None:
         self.after, self.size = after, 1 << bits
@@ -215,7 +215,7 @@ def _large(subject: Subject, case: Case) -> str:
 
 
 def _keys(before: int, owner: int, bits: int, rng: Rng) -> list[int]:
-    """Return keys that the owner holds: both ends of the interval are among them."""
+    """Return keys that the owner holds, including both ends of its interval."""
     size, steps = 1 << bits, (owner - before) % (1 << bits)
     drawn = {rng.randrange(1, steps + 1) for _ in range(40)}
     return sorted({(before + step) % size for step in drawn | {1, steps}})
@@ -242,27 +242,27 @@ def _ring(ids: list[int], place: int) -> Overlay:
     )
 
 
-# Checks 2.1, 2.2 and 3.1: one member among neighbors that the check plays.
+# Checks 2.1, 2.2 and 3.1: one member whose neighbors the check simulates.
 
 OTHERS = 12
-"""Members that the check plays."""
+"""Number of members that the check simulates."""
 
 STEP_S, STEPS = 0.1, 20
-"""Time moves in steps shorter than any deadline; so many are two rounds."""
+"""A time step shorter than any timeout, and the number of steps in two rounds."""
 
 
 class Stand:
-    """One member with a place on the ring, and the others as contacts around it.
+    """A test harness: one member on the ring, surrounded by simulated contacts.
 
-    `member`: what `Subject.protocol` returned. `case`: decides the ids. `place`: how
-    many of the others have smaller ids than the member.
+    `member` is the result of `Subject.protocol`, `case` determines the ids, and `place`
+    is the number of contacts with smaller ids than the member.
     """
 
     def __init__(self, member: type[Any], case: Case, place: int = 6) -> None:
         self.size = 1 << case["bits"]
         rng = seeded(case.seed, "stand", place)
         gap = self.size // (OTHERS + 1)
-        # Gaps of at least a half of the mean, so that there is room between two.
+        # Gaps are at least half the mean, so that a new id fits between any two.
         ids = [gap * i + rng.randrange(gap // 2) + 2 for i in range(OTHERS + 1)]
         self.id = ids.pop(place)
         self.node = OneNode(member, config_of(case), OTHERS, case.seed, 1, self.id)
@@ -276,7 +276,7 @@ class Stand:
         self.node.hear(owner.address, Found(join.tag, self.id, owner, 1))
 
     def find(self, key: int) -> list[Said]:
-        """Let a stranger's question arrive; return what the member sends."""
+        """Deliver another node's `Find` for `key`; return what the member sends."""
         asker = self.after[8]
         question = Find(77, key % self.size, asker, 3)
         return self.node.hear(self.after[-1].address, question)
@@ -284,7 +284,7 @@ class Stand:
     def neighbors(
         self, sender: Contact, before: Contact | None, after: Sequence[Contact]
     ) -> list[Said]:
-        """Wait until the successor is asked, answer for it; return what is sent."""
+        """Wait for an `Ask` to `sender` and answer it; return the member's reaction."""
         for _ in range(STEPS):
             for one in self.node.wait(STEP_S):
                 if isinstance(one.message, Ask) and one.to == sender.address:
@@ -293,12 +293,12 @@ class Stand:
         return []
 
     def table(self) -> dict[str, Any]:
-        """Return whom the member knows."""
+        """Return the member's routing state."""
         table: dict[str, Any] = self.node.ask("table")
         return table
 
     def midway(self, before: Contact, after: Contact, number: int = 0) -> Contact:
-        """Return somebody new who stands between two others."""
+        """Return a new contact whose id is halfway between two others."""
         gap = (after.id - before.id) % self.size
         return Contact(
             (before.id + gap // 2 + number) % self.size, (f"127.1.9.{number}", 7000)
@@ -480,7 +480,7 @@ def _heeds(ring: type[Any], case: Case) -> list[Finding]:
 
 
 def _teach(stand: Stand, bits: int) -> list[int]:
-    """Answer what the member looks up for its fingers; return the keys it asked."""
+    """Answer the member's finger lookups; return the keys that it looked up."""
     asked: list[int] = []
     ids = {one.id: one for one in [*stand.after, stand.me]}
     for _ in range(6 * bits):
@@ -527,45 +527,45 @@ def _taught(stand: Stand, asked: list[int], bits: int) -> list[Finding]:
 
 
 def _closest(stand: Stand, key: int, known: set[int]) -> Contact:
-    """Return the known member that comes last before the key, clockwise from here."""
+    """Return the known member that most closely precedes the key."""
     way = (key - stand.id) % stand.size
     inside = [one for one in known if 0 < (one - stand.id) % stand.size < way]
     best = max(inside, key=lambda one: (one - stand.id) % stand.size)
     return next(one for one in stand.after if one.id == best)
 
 
-# Growing: rings of members that join, crash and are asked, in virtual time.
+# Simulated rings whose members join, crash and look up keys, in virtual time.
 
 SPACING_S = 2.0
-"""Seconds from one member that joins alone to the next."""
+"""Seconds between sequential joins."""
 
 CLOSE_ROUNDS = 12
-"""Rounds of stabilizing until a ring is closed after eight joined at once; the
-reference took 5 at most in 40 runs of 12 to 64 members."""
+"""Stabilization rounds allowed for the ring to close after eight concurrent joins; the
+reference solution took at most 5 in 40 runs of 12 to 64 members."""
 
 HEAL_ROUNDS = 20
-"""Rounds until a ring is closed again after a crash; the reference took 6 at most in
-40 runs of 24 to 64 members. With 2 % of the packets lost, 32 such runs were closed
-after 20 rounds, and of 60 lookups in each, one in all found another owner."""
+"""Rounds allowed for the ring to close after a crash; the reference solution took at
+most 6 in 40 runs of 24 to 64 members. With 2 % packet loss, 32 such runs were closed
+after 20 rounds, and with 60 lookups each, one lookup in all found a wrong owner."""
 
 SETTLE_S = 2.5
-"""Seconds that the last lookups of a run are given, retries included."""
+"""Seconds allowed for the last lookups of a run, including retries."""
 
 
 @dataclass(frozen=True)
 class Plan:
-    """Who joins when, and what is asked."""
+    """The ids and the join schedule of a ring's members."""
 
     ids: tuple[int, ...]  # ids of the members, in order of joining
-    one_by_one: int  # how many join alone; the others join at once after them
+    one_by_one: int  # how many join sequentially; the rest then join at once
 
     @property
     def joined_s(self) -> float:
-        """When the last has begun to join."""
+        """The time at which the last member starts to join."""
         return SPACING_S * self.one_by_one
 
     def scenario(self, case: Case, seed: int, lasts_s: float) -> Scenario:
-        """Return the scenario in which they join, and nothing else."""
+        """Return a scenario with only the joins: no lookups and no faults."""
         rng, count = seeded(seed, "joins"), len(self.ids)
         base = min(self.one_by_one, count)
         starts = {i: SPACING_S * min(i, base) for i in range(count)}
@@ -582,16 +582,16 @@ class Plan:
 
 
 def plan_of(case: Case, seed: int) -> Plan:
-    """Return a plan for the members of a case, of whom the last eight join at once."""
+    """Return a join plan for a case, in which the last eight join concurrently."""
     rng, count = seeded(seed, "ids"), case["nodes"]
     ids = tuple(rng.sample(range(1 << case["bits"]), count))
     return Plan(ids, max(1, count - 8))
 
 
 def victims_of(plan: Plan, length: int, seed: int) -> list[int]:
-    """Return the numbers of those who crash: `length` - 1 in a row, some alone.
+    """Return the members to crash: `length` - 1 adjacent ones and some scattered.
 
-    The first member stays, and no list loses all of its entries.
+    The first member survives, and no successor list loses all of its entries.
     """
     order = sorted(range(len(plan.ids)), key=lambda number: plan.ids[number])
     turn = order.index(0) + 1 + seeded(seed, "victims").randrange(len(order) // 4)
@@ -603,25 +603,25 @@ def victims_of(plan: Plan, length: int, seed: int) -> list[int]:
 
 @dataclass
 class Watch:
-    """A run, and what was seen of its ring."""
+    """A run, and the observations made on its ring."""
 
-    # What was run
+    # The run and its inputs
     run: Run
     plan: Plan
     seed: int
-    # When the ring was closed, and when it first broke, in seconds of the run
+    # When the ring closed, and when it first broke, in seconds since the start
     closed_s: float | None = None
     broke_s: float | None = None
-    # Lookups that found the owner, and how many there were
+    # Number of lookups that found the owner, and total number of lookups
     found: tuple[int, int] = (0, 0)
-    full: float = 0.0  # share of the living whose lists are full and right
+    full: float = 0.0  # share of live members with a full, correct successor list
 
 
 def is_closed(run: Run, ids: Sequence[int], alive: Sequence[int] = ()) -> bool:
-    """Return whether each living member's successor is the next one alive.
+    """Return whether each live member's successor is the next live member.
 
-    Who is alive is asked of the run, unless it is given: on sockets nobody is, once
-    they are closed.
+    `alive` defaults to the run's live nodes. Pass it for a run on sockets, where no
+    node is alive once the sockets are closed.
     """
     alive = alive or run.alive
     after = next_of(ids[number] for number in alive)
@@ -631,7 +631,7 @@ def is_closed(run: Run, ids: Sequence[int], alive: Sequence[int] = ()) -> bool:
 
 
 def grown(ring: type[Any], plan: Plan, case: Case, seed: int) -> Watch:
-    """Let members join, and watch until their ring is closed, or time is up."""
+    """Run the joins until the ring is closed or the time limit is reached."""
     until_s = plan.joined_s + CLOSE_ROUNDS
     watch: list[Watch] = []
 
@@ -658,7 +658,7 @@ def _look(watch: Watch, run: Run) -> bool:
 
 
 def _goes_round(run: Run, plan: Plan, now_s: float) -> bool:
-    """Return whether those who joined a while ago are still on one way around."""
+    """Return whether one successor cycle holds all members that joined long ago."""
     old = [i for i in range(plan.one_by_one) if SPACING_S * i < now_s - 5 * SPACING_S]
     number_of = {one: number for number, one in enumerate(plan.ids)}
     met, here = {0}, 0
@@ -671,7 +671,7 @@ def _goes_round(run: Run, plan: Plan, now_s: float) -> bool:
 
 
 def all_found(ring: type[Any], plan: Plan, case: Case, seed: int) -> tuple[int, int]:
-    """Return how many lookups on a closed ring found the owner, and of how many."""
+    """Return the number of correct lookups on a closed ring, and the total."""
     run, acts = asking(ring, plan, case, seed, plan.joined_s + CLOSE_ROUNDS, 40)
     return count_right(run, acts), len(acts)
 
@@ -679,7 +679,7 @@ def all_found(ring: type[Any], plan: Plan, case: Case, seed: int) -> tuple[int, 
 def quiet(
     protocol: type[Any], case: Case, seed: int, lookups: int
 ) -> tuple[Run, list[int]]:
-    """Let a ring grow and all fingers be fixed twice, then ask."""
+    """Grow a ring, wait until all fingers are refreshed twice, then run lookups."""
     plan, config = plan_of(case, seed), config_of(case)
     quiet_s = plan.joined_s + CLOSE_ROUNDS + 2 * config.fix_s * config.bits
     return asking(protocol, plan, case, seed, quiet_s, lookups)
@@ -690,7 +690,7 @@ def asking(
     fates: tuple[Fate, ...] = (), askers: Sequence[int] = (),
     look: Callable[[Run], bool] | None = None,
 ) -> tuple[Run, list[int]]:  # fmt: skip
-    """Run a plan with lookups at the end; return the run, and the acts' numbers."""
+    """Run a plan followed by lookups; return the run and the lookups' indexes."""
     rng = seeded(seed, "lookups")
     who = askers or range(len(plan.ids))
     acts = tuple(
@@ -704,7 +704,7 @@ def asking(
 
 
 def struck(lasting: type[Any], case: Case, seed: int) -> Watch:
-    """Let a ring grow, let some of it crash, wait, and ask those who are left."""
+    """Grow a ring, crash some members, wait, and run lookups on the survivors."""
     plan, config = plan_of(case, seed), config_of(case)
     dead = victims_of(plan, config.successors, seed)
     struck_s = plan.joined_s + CLOSE_ROUNDS + 2 * config.fix_s * config.bits
@@ -713,7 +713,7 @@ def struck(lasting: type[Any], case: Case, seed: int) -> Watch:
     closed: list[float] = []
 
     def look(run: Run) -> bool:
-        # A lost packet may open a ring again for a moment: closed is closed once.
+        # Packet loss may reopen the ring briefly, so record only the first closing.
         now_s = run.journal.now()
         if now_s > struck_s and not closed and is_closed(run, plan.ids):
             closed.append(now_s)
@@ -739,7 +739,7 @@ def _full_lists(run: Run, plan: Plan, length: int) -> float:
 
 
 def count_right(run: Run, acts: Sequence[int], alive: Sequence[int] = ()) -> int:
-    """Return how many lookups found the owner, by brute force over who is alive."""
+    """Return how many lookups found the true owner among the live members."""
     ids = [run.scenario.ids[number] for number in alive or run.alive]
     found = {(node, one.tag): one for _, node, one in run.events(Located)}
     right = 0
@@ -752,7 +752,7 @@ def count_right(run: Run, acts: Sequence[int], alive: Sequence[int] = ()) -> int
 
 
 def mean_hops(run: Run, acts: Sequence[int]) -> float:
-    """Return the mean number of messages that a question was, by the journal."""
+    """Return the mean number of `Find` messages per lookup, from the journal."""
     ids = run.scenario.ids
     asked = {(ids[run.scenario.acts[act].node], run.results.get(act)) for act in acts}
     ways = sum(
@@ -865,13 +865,14 @@ def hops(subject: Subject, case: Case) -> Verdict:
 
 
 def half_log(nodes: int) -> float:
-    """Return half of the logarithm to base 2: what the paper foretells."""
+    """Return log2(nodes) / 2, the mean hop count that the Chord paper predicts."""
     return 0.5 * log2(nodes)
 
 
 BANDS = Bands(((1.35, 1.0), (1.8, 0.6), (2.5, 0.3)), floor=0.5)
-"""Of half of log2 N. The reference had 0.81 to 1.17 times that in 36 runs of 12 to 64
-members with 60 lookups each; without fingers it is ten times as much at 64 members."""
+"""Cost bands relative to log2(N) / 2. The reference solution took 0.81 to 1.17 times
+that in 36 runs of 12 to 64 members with 60 lookups each; without fingers, 64 members
+take ten times as much."""
 
 
 @check(
@@ -1023,8 +1024,8 @@ def meets_sockets(subject: Subject, case: Case) -> Verdict:
 
 
 ASKED_S = (3.0, 5.0, 9.0)
-"""Seconds of the run on sockets at which all keys are asked. The reference is right at
-the first; a machine that is busy with other things may need the others."""
+"""Times at which the run on sockets looks up all keys. The reference solution is
+correct at the first; a loaded machine may need the later ones."""
 
 ON_SOCKETS = 20
 
@@ -1044,18 +1045,18 @@ def _first_break(watched: Sequence[Watch]) -> str:
     return f"unbroken in {len(watched)} runs"
 
 
-# Check 5.1: questions about the student's own run, which is made again here.
+# Check 5.1: questions about the student's own run, which is repeated here.
 
 LOOKUPS = 100
 
 CRASH_S = 1.0
-"""Seconds before the first question at which some members crash."""
+"""Seconds between the crash of some members and the first lookup."""
 
 
 def own_run(subject: Subject, case: Case) -> Run:
-    """Run the student's own `Lasting`, with the student's own seed.
+    """Run the student's `Lasting` with the student's seed.
 
-    A ring grows, some of it crashes, and one second later 100 keys are looked up.
+    A ring grows, some members crash, and one second later 100 keys are looked up.
     """
     lasting, seed = subject.protocol("Lasting", SPEC), case["seed"]
     plan = plan_of(case, seed)

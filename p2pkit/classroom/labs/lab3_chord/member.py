@@ -1,7 +1,7 @@
-"""What the classes of lab 3 begin with: lookups with retries, and timeouts.
+"""The base class of the nodes of lab 3: lookups with retries, and timeouts.
 
-A member calls what students write: `on_find`, `on_neighbors`, `on_notify`, `next_hop`,
-`fix_fingers` and `on_silence`. What they do not write does nothing.
+It calls the hooks that students implement: `on_find`, `on_neighbors`, `on_notify`,
+`next_hop`, `fix_fingers` and `on_silence`. By default they do nothing.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ OnOwner = Callable[[Contact, int], None]
 RETRY_S = 1.0
 TRIES = 4
 MEMORY_ROUNDS = 3.5
-"""A predecessor that has not said so for this many rounds is forgotten."""
+"""Rounds without a `Notify` after which the predecessor is forgotten."""
 
 
 class Member:
-    """What your classes begin with.
+    """Base class for your Chord nodes.
 
     Attributes
     ----------
@@ -44,7 +44,7 @@ class Member:
     predecessor : Contact or None
         The previous node on the ring, if known.
     fingers : dict of int to Contact
-        Shortcuts: number i is the owner of ``me.id + 2**i``.
+        The finger table: entry i is the owner of ``me.id + 2**i``.
     successors : list of Contact
         The next few members, the nearest first.
     """
@@ -62,7 +62,7 @@ class Member:
         self._asked: tuple[int, Contact] | None = None
         self._notified_s = 0.0
 
-    # What you may use.
+    # Helpers that you can call.
 
     def answer(self, find: Find, owner: Contact) -> None:
         """Send the key's owner to the asker of `find`."""
@@ -73,7 +73,7 @@ class Member:
             self.ctx.send(find.asker.address, found)
 
     def forward(self, find: Find, to: Contact) -> None:
-        """Pass `find` on to a member, one hop further."""
+        """Forward `find` to a member, incrementing its hop count."""
         on = Find(find.tag, find.key, find.asker, find.hops + 1)
         self.ctx.send(to.address, on)
 
@@ -85,10 +85,10 @@ class Member:
         """Find the owner of a key, and call ``then(owner)``, if an answer comes."""
         self._lookup(key, lambda owner, hops: then(owner))
 
-    # What you write.
+    # Hooks that you implement.
 
     def on_find(self, find: Find) -> None:
-        """Answer, or pass it on."""
+        """Answer a lookup request, or forward it."""
 
     def on_neighbors(self, sender: Contact, message: Neighbors) -> None:
         """Handle your successor's predecessor and successor list."""
@@ -97,12 +97,12 @@ class Member:
         """Handle a peer that may be your predecessor."""
 
     def fix_fingers(self) -> None:
-        """Look one finger up again."""
+        """Refresh one entry of the finger table."""
 
     def on_silence(self, peer: Contact) -> None:
         """Handle a timeout of your successor."""
 
-    # The rest is given: it calls the above.
+    # The rest is provided; it calls the hooks above.
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
         """Join through contacts; the first member has none."""
@@ -132,7 +132,7 @@ class Member:
                 self._hear_notify(message.me)
 
     def locate(self, key: int) -> int:
-        """Look a key up; return the tag that its `Located` will have."""
+        """Look up a key; return the tag of the resulting `Located` event."""
         tag = self._tag + 1
         self._lookup(
             key, lambda owner, hops: self.ctx.emit(Located(tag, key, owner.id, hops))
@@ -140,7 +140,7 @@ class Member:
         return tag
 
     def table(self) -> dict[str, Any]:
-        """Return whom this member knows, as ids."""
+        """Return this member's routing state, as ids."""
         before = self.predecessor
         return {
             "successor": self.successor.id,
@@ -164,7 +164,7 @@ class Member:
         self.on_find(Find(tag, key, self.me))
 
     def _join(self) -> None:
-        """Ask one contact after the other who comes after us, until one answers."""
+        """Ask the contacts in turn for our successor, until one answers."""
         if self._is_in:
             return
         first, *others = self._contacts
@@ -188,7 +188,7 @@ class Member:
         if self.predecessor == peer:
             self._notified_s = self.ctx.now()
         if self.successor == self.me and peer != self.me:
-            self.successor, self.successors = peer, [peer]  # we are two now
+            self.successor, self.successors = peer, [peer]  # a ring of two
 
     def _on_stabilize(self) -> None:
         self.ctx.after(self.config.stabilize_s, self._on_stabilize)

@@ -1,4 +1,4 @@
-"""What the members of lab 3 say to each other, and what they are given."""
+"""Messages, settings and student parameters of lab 3."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Contacts = Annotated[tuple[Contact, ...], Meta(max_length=MAX_LIST)]
 
 
 class Find(Message, frozen=True):
-    """Who owns this key? Tell the asker, not me; `hops` counts the ways so far."""
+    """A request for the owner of a key; the reply goes to `asker`, not the sender."""
 
     tag: Tag
     key: Key
@@ -29,7 +29,7 @@ class Find(Message, frozen=True):
 
 
 class Found(Message, frozen=True):
-    """Answer to the asker of a `Find`: this is the owner."""
+    """The reply to a `Find`, sent to its asker: the owner of the key."""
 
     tag: Tag
     key: Key
@@ -38,13 +38,13 @@ class Found(Message, frozen=True):
 
 
 class Ask(Message, frozen=True):
-    """Question to a successor: who stands before you, and who comes after you."""
+    """A request for the successor's predecessor and successor list."""
 
     tag: Tag
 
 
 class Neighbors(Message, frozen=True):
-    """Answer to `Ask`: the predecessor if there is one, and the next nodes."""
+    """The reply to `Ask`: the sender's predecessor, if any, and its successors."""
 
     tag: Tag
     me: Contact
@@ -53,13 +53,13 @@ class Neighbors(Message, frozen=True):
 
 
 class Notify(Message, frozen=True):
-    """I believe that I stand right before you."""
+    """A notification that the sender may be the receiver's predecessor."""
 
     me: Contact
 
 
 class Located(Event, frozen=True):
-    """A lookup that somebody asked for has found the owner of its key."""
+    """A lookup started with `locate` found the owner of its key."""
 
     tag: int
     key: int
@@ -74,15 +74,15 @@ class Config(Settings, frozen=True, kw_only=True):
     bits: Annotated[int, Meta(ge=4, le=MAX_BITS)] = 16
     # Length of the successor list
     successors: Annotated[int, Meta(ge=1, le=MAX_LIST)] = 4
-    # Seconds between two rounds of stabilizing, and between two fingers
+    # Seconds between stabilization rounds, and between finger refreshes
     stabilize_s: Annotated[float, Meta(gt=0.0)] = 1.0
     fix_s: Annotated[float, Meta(gt=0.0)] = 0.25
-    # Seconds until a member that does not answer counts as silent
+    # Seconds until an unanswered `Ask` times out
     answer_s: Annotated[float, Meta(gt=0.0)] = 0.4
 
 
 class Parameters(Settings, frozen=True, kw_only=True):
-    """What differs from student to student."""
+    """The parameters that differ per student."""
 
     # As in `Config`
     bits: int
@@ -113,5 +113,5 @@ SPEC = ProtocolSpec(
 
 
 def config_of(case: Any) -> Config:
-    """Return the settings of a case."""
+    """Return the node settings for a test case."""
     return Config(bits=case["bits"], successors=case["successors"])

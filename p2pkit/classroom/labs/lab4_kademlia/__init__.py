@@ -1,4 +1,4 @@
-"""Lab 4, Kademlia: finding the closest of many by asking a few."""
+"""Lab 4, Kademlia: finding the nodes closest to a key with few requests."""
 
 from __future__ import annotations
 
