@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from p2pkit.classroom.grading.submissions import Work
 
 MAX_NAMES = 20
-"""Students that one line of the report names."""
+"""Maximum number of students listed on one line of the report."""
 
 
 @guarded
@@ -153,7 +153,7 @@ def grade(
 
 
 def _overrides_path(named: Path | None, out: Path) -> Path | None:
-    """Return the table of overrides: the one named now, or else the last one used.
+    """Return the path of the overrides table: the given one, or the last one used.
 
     A regrade that omits the option must not silently undo the teacher's changes.
     """
@@ -172,7 +172,7 @@ def _overrides_path(named: Path | None, out: Path) -> Path | None:
 
 
 def _caveats(policy: Policy) -> list[str]:
-    """Return what weakens all grades; fail if the secret or the sandbox is required."""
+    """Return caveats for all grades; fail if a needed secret or sandbox is missing."""
     from p2pkit.classroom.labs.lab import SECRET_VARIABLE, require_secret
     from p2pkit.classroom.sandbox.sandbox import require_walls, why_no_sandbox
 

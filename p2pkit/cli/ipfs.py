@@ -43,7 +43,7 @@ def prepare(
     gateway: Address | None = None,
     state: Path | None = None,
 ) -> Service:
-    """Import a file or folder; return what serves it.
+    """Import a file or folder; return a service that shares it.
 
     Blocks are kept in the folder `state`, else in a temporary file.
     """
@@ -86,7 +86,7 @@ def run_get(
     *,
     outside: bool,
 ) -> None:
-    """Get a CID into a folder, going on where an earlier try ended; or unpack a CAR."""
+    """Download a CID into a folder, resuming an earlier attempt, or unpack a CAR."""
     if what.lower().endswith(".car") and not (peers or bootstrap):
         _unpack(Path(what), folder)
         return
@@ -111,13 +111,13 @@ def run_get(
 
 @contextmanager
 def _resuming(part: Path) -> Iterator[Blocks]:
-    """Open a store whose file stays only if another try can go on from it."""
+    """Open a block store whose file is kept only if a retry can resume from it."""
     blocks = None
     try:
         with open_blocks(part.parent, part.name) as blocks:
             yield blocks
     except BaseException as error:
-        is_refused = type(error) is ContentError  # not merely missing, or out of room
+        is_refused = type(error) is ContentError  # not a missing block or full disk
         if blocks is not None and (is_refused or len(blocks) == 0):
             part.unlink(missing_ok=True)
         raise
@@ -158,7 +158,7 @@ async def _fetch(
             dials = [ipfs.connect(str(one)) for one in contacts]
             for dial in dials:
                 dial.then(on_dialed)
-            return Cid.parse(await network.run(fetched, inf))  # it has its own limits
+            return Cid.parse(await network.run(fetched, inf))  # has its own timeouts
 
 
 def _report(cid: Cid, path: Path, fetched_bytes: int) -> None:

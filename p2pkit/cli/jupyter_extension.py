@@ -23,12 +23,12 @@ WIDGET, STILL = "application/vnd.jupyter.widget-view+json", "text/html"
 MARK = re.compile(
     r'<div class="p2pkit-still" data-view="([\w-]+)" data-process="(\d+)">'
 )
-"""How our stills begin: the view, and the kernel's process. Others are left alone."""
+"""Matches the start of a p2pkit still, capturing its view id and kernel pid."""
 
 
 def _load_jupyter_server_extension(server: Any) -> None:
-    """Have a server's notebooks kept so; Jupyter calls it."""
-    # Kernels are children of this server, so they find the folder by its name.
+    """Install the save and open hooks on a server; called by Jupyter."""
+    # Kernels are children of this server, so they inherit the folder's path.
     folder = tempfile.TemporaryDirectory(prefix="p2pkit-stills-")
     os.environ[FOLDER] = folder.name
 
@@ -43,7 +43,7 @@ def _load_jupyter_server_extension(server: Any) -> None:
 
     files = server.contents_manager
     files.register_pre_save_hook(keep)
-    files.get = _shown(files.get, show)  # there is no hook for what is opened
+    files.get = _shown(files.get, show)  # Jupyter has no hook for opening files
 
 
 def _shown(
@@ -51,7 +51,7 @@ def _shown(
 ) -> Callable[..., Awaitable[Any]]:
     async def shown(*args: Any, **options: Any) -> Any:
         model = get(*args, **options)
-        if inspect.isawaitable(model):  # some keep files elsewhere, and wait for them
+        if inspect.isawaitable(model):  # some contents managers are asynchronous
             model = await model
         show(model)
         return model
@@ -60,10 +60,10 @@ def _shown(
 
 
 def name_kernel(metadata: dict[str, Any]) -> None:
-    """Say of a notebook's kernel what it will say itself once it runs.
+    """Fill in, in place, the kernel `metadata` that the running kernel would report.
 
-    JupyterLab writes that down, and a notebook that said less would count as changed
-    as soon as it is opened. `metadata`: it is changed.
+    JupyterLab writes these fields, so a notebook without them would be marked as
+    modified as soon as it is opened.
     """
     from ipykernel.ipkernel import IPythonKernel
     from jupyter_client.kernelspec import KernelSpecManager
@@ -83,10 +83,10 @@ def _processes(server: Any) -> set[str]:
 
 
 def keep_pictures(notebook: Any, folder: Path, running: set[str]) -> None:
-    """Bring the stills of live views up to date; leave views out whose kernel is gone.
+    """Update the stills of live views, and drop widgets whose kernel has exited.
 
-    `notebook`: it is changed. `folder`: where the latest stills are. `running`: numbers
-    of the processes that are kernels.
+    `notebook` is modified in place. `folder` holds the latest stills. `running` holds
+    the process ids of the running kernels.
     """
     for data in _views(notebook):
         found = MARK.match("".join(data[STILL]))

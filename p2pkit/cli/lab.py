@@ -33,11 +33,11 @@ COURSE = Path(__file__).resolve().parents[1] / "course"
 """Lectures, released labs and the manual inside an installed wheel."""
 
 COPY = "p2pkit-course"
-"""The folder that receives the course of an installed wheel."""
+"""The folder that the course is copied to from an installed wheel."""
 
 
 def run_lab(folder: str | None, args: list[str]) -> None:
-    """Run JupyterLab until it ends, on `folder` or on what `root_of` finds."""
+    """Run JupyterLab until it exits, on `folder` or the default from `root_of`."""
     if find_spec("jupyterlab") is None:
         fail(f"JupyterLab is not installed here: {install_line('notebook')}")
     root = root_of(folder)
@@ -104,7 +104,7 @@ def _copy(source: Path, target: Path, *, with_labs: bool) -> None:
 
 
 def tour_in(root: Path) -> str:
-    """Return the path of the first lecture below `root`, as in a URL, or nothing."""
+    """Return the first lecture's POSIX path relative to `root`, or "" if missing."""
     for pattern in (f"{LECTURES}/*/01_start_here.ipynb", f"notebooks/{TOUR}", TOUR):
         for path in sorted(root.glob(pattern)):
             return path.relative_to(root).as_posix()

@@ -222,7 +222,7 @@ def verify(
 
 
 def _reported(proof: Proof) -> Proof:
-    """Print a trial as soon as it has ended."""
+    """Print the result of a finished trial, and return it."""
     result = proof.summary or f"{sum(proof.points.values()):g} points"
     say(f"{'FAIL' if proof.problems else 'ok  '} {proof.trial}: {result}")
     for problem in proof.problems:

@@ -1,4 +1,4 @@
-"""`p2pkit node`: one node in the foreground, for other clients to meet."""
+"""`p2pkit node`: run one node in the foreground, for other clients to connect to."""
 
 from __future__ import annotations
 
@@ -51,9 +51,9 @@ MAX_SHARED_BYTES = 256 << 20
 
 @dataclass(frozen=True)
 class NodePlan:
-    """What the options say about a node: protocol, addresses, settings.
+    """A node's parsed command-line options: protocol, addresses and settings.
 
-    `outside` is whether it may leave this machine.
+    `outside` is whether it may use non-loopback addresses.
     """
 
     protocol: str
@@ -73,7 +73,7 @@ class NodePlan:
         k: int | None,
         outside: bool,
     ) -> NodePlan:
-        """Read the options; raises `LocalProtocolError` on what cannot be."""
+        """Parse the options; raise `LocalProtocolError` if any is invalid."""
         kind = protocol_named(protocol)
         given = [*(pairs or ()), *([f"k={k}"] if k is not None else [])]
         contacts = tuple(parse_address(text) for text in bootstrap or ())
@@ -85,7 +85,7 @@ class NodePlan:
         return cls(protocol, kind, at, contacts, config, outside)
 
     def address(self, text: str | None) -> Address | None:
-        """Read one more address to listen at, if it is given, by the same rules."""
+        """Parse an optional extra listen address, with the same loopback check."""
         address = None if text is None else parse_address(text)
         if address and not self.outside:
             require_loopback(address)
@@ -98,7 +98,7 @@ def protocol_named(name: str) -> type[Any]:
 
 
 def require_loopback(address: Address) -> None:
-    """Raise `LocalProtocolError` if an address lies beyond this machine."""
+    """Raise `LocalProtocolError` unless an address is a loopback address."""
     if not ipaddress.ip_address(address[0]).is_loopback:
         reason = (
             f"{format_address(address)} is not on this machine's loopback "
@@ -109,12 +109,12 @@ def require_loopback(address: Address) -> None:
 
 
 def near(contacts: Sequence[Address]) -> Address:
-    """Return any free port on loopback, of the same kind as those we join by."""
+    """Return a loopback address with port 0, in the contacts' address family."""
     return ("::1", 0) if contacts and ":" in contacts[0][0] else ANY_PORT
 
 
 Service = Callable[["NetNode"], AbstractAsyncContextManager[dict[str, Any]]]
-"""What runs beside a node; it yields the line that follows ``ready``, if any.
+"""A context that runs alongside a node and yields any line to print after ``ready``.
 
 A protocol's description names a ``prepare(plan, **options)`` that returns it; its
 parameters are the options of ``p2pkit node`` that the protocol takes.
@@ -124,16 +124,16 @@ parameters are the options of ``p2pkit node`` that the protocol takes.
 def run_node(
     plan: NodePlan, node_id: str | None, seed: int | None, **options: Any
 ) -> None:
-    """Run a node until a signal ends it; events go to stdout, a JSON line each."""
+    """Run a node until a signal arrives, printing its events as JSON lines."""
     number = None if node_id is None else _node_id(node_id)
     service = _service(plan, {k: v for k, v in options.items() if v not in (None, [])})
-    # Nobody may guess the transaction ids of a node that meets real clients.
+    # A node that talks to real clients needs unpredictable transaction ids.
     start = secrets.randbits(64) if seed is None else seed
     run_loop(lambda: _serve(plan, number, start, service))
 
 
 def _service(plan: NodePlan, options: dict[str, Any]) -> Service:
-    """Return what the options ask for; what is wrong with them is said at once."""
+    """Validate the options, and return the protocol's service for them."""
     declared = describe(plan.protocol_class).service
     prepare: Callable[..., Service] = load(declared, "the service") or _share_files
     for name in options:
@@ -144,7 +144,7 @@ def _service(plan: NodePlan, options: dict[str, Any]) -> Service:
 
 
 def _share_files(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
-    """Return the service of protocols that keep what they share in memory."""
+    """Return the default service, which shares files from memory."""
     if share and not hasattr(plan.protocol_class, "share"):
         reason = f"{plan.protocol} shares no files: leave --share out"
         raise LocalProtocolError(reason)
@@ -181,7 +181,7 @@ def _node_id(text: str) -> int:
 
 
 def run_loop(work: Callable[[], Any]) -> Any:
-    """Run a coroutine in a new event loop: uvloop's where there is one."""
+    """Run a coroutine in a new event loop, using uvloop if it is installed."""
     try:
         import uvloop
 
@@ -192,24 +192,24 @@ def run_loop(work: Callable[[], Any]) -> Any:
         try:
             return runner.run(work())
         except BaseExceptionGroup as group:
-            # The network's task group wraps what happened in its body: one error,
-            # which the user should read without its wrapping.
+            # The network's task group wraps errors from its body in a group. Unwrap a
+            # single error, so that the user sees it directly.
             if len(group.exceptions) > 1:
                 raise
             raise group.exceptions[0] from None
 
 
 class Reporter:
-    """Writes records as they come, and ends the run when that makes no sense."""
+    """Prints records as they arrive; ends the run on a crash or a closed stdout."""
 
     def __init__(self) -> None:
         self.ended = asyncio.Event()
         self.crash: Crashed | None = None
 
     def on_record(self, record: Record) -> None:
-        """Write one record; called by the driver within the node's own call.
+        """Print one record; the driver calls this from within the node's callback.
 
-        What its node of the DHT does beside it is of interest only if it crashes.
+        Events of an auxiliary DHT node are printed only if they are crashes.
         """
         if record.node == NAME or isinstance(record.event, Crashed):
             self.say(event_line(record.event, record.at_s))
@@ -218,7 +218,7 @@ class Reporter:
             self.ended.set()
 
     def say(self, line: str) -> None:
-        """Write a line; if nobody reads any more, end."""
+        """Print a line; end the run if stdout is closed."""
         try:
             say(line)
         except OSError:
@@ -263,7 +263,7 @@ def _ready_line(plan: NodePlan, address: Address, node_id: int) -> str:
 
 
 def on_signals(call: Callable[[], None]) -> None:
-    """Call `call` on SIGINT and SIGTERM, in the loop that runs here."""
+    """Call `call` in the running event loop on SIGINT and SIGTERM."""
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
         try:
@@ -272,14 +272,14 @@ def on_signals(call: Callable[[], None]) -> None:
             signal.signal(number, lambda *_: loop.call_soon_threadsafe(call))
 
 
-# `p2pkit call`: a node that lives for one verb.
+# `p2pkit call`: a short-lived node that makes one method call.
 
 NOTHING = type(None)
-"""The result of a verb that has none."""
+"""The return type of a method without a result."""
 
 OWN = {"bootstrap", "hear", "look_after", "pick", "save", "spread"}
-"""What a protocol's own parts call, or what happens by itself; so is every method whose
-name begins with ``on_``."""
+"""Methods for a protocol's internal use, hidden from ``p2pkit call`` along with every
+method whose name begins with ``on_``."""
 
 
 def run_call(
@@ -290,8 +290,8 @@ def run_call(
     *,
     stay_s: float = 0,
 ) -> None:
-    """Join, do the verb, stay for `stay_s`, print its result as one line of JSON."""
-    # Read before anything is sent: a typing mistake needs no network.
+    """Join, call the method, stay for `stay_s`, and print the result as JSON."""
+    # Parse the arguments first, so that a typo fails without network traffic.
     args = arguments(verb_named(plan.protocol, plan.protocol_class, verb), texts)
     addresses = [arg for arg in args if isinstance(arg, tuple)]
     for address in addresses:
@@ -331,7 +331,7 @@ def _source_for(address: Address) -> str:
 
 
 def verb_named(protocol: str, kind: type[Any], verb: str) -> Callable[..., Any]:
-    """Return the verb of that name, or say which there are."""
+    """Return the named method, or raise an error that lists the available ones."""
     verbs = [one for one in verbs_of(kind) if one not in OWN and one[:3] != "on_"]
     if verb not in verbs:
         reason = f"{protocol} has no method {verb!r}; it has {', '.join(verbs)}"
@@ -341,7 +341,7 @@ def verb_named(protocol: str, kind: type[Any], verb: str) -> Callable[..., Any]:
 
 
 def ends_later(verb: Callable[..., Any]) -> bool:
-    """Whether a verb is an operation, which ends after its messages were answered."""
+    """Return whether a method is asynchronous, that is, returns an `Operation`."""
     return get_origin(_promised(verb)) is Operation
 
 
@@ -372,7 +372,7 @@ async def _call(
             joined = node.protocol.bootstrap(list(plan.bootstrap))
             await network.run(joined, timeout_s)
             _require_neighbors(node.protocol, plan)
-        # With this verb, the others act on a local replica.
+        # If a protocol has `sync`, its other methods act on a local replica.
         sync = node.protocol.sync if is_verb(plan.protocol_class, "sync") else None
         if sync:
             await network.run(sync(), timeout_s)
@@ -387,7 +387,7 @@ async def _call(
 
 
 def _quiet(config: Any) -> Any:
-    """Keep a node that is gone in a second out of others' tables, if it can say so."""
+    """Set `read_only` if supported, so that peers do not route to this brief node."""
     if hasattr(config, "read_only"):
         return msgspec.structs.replace(config, read_only=True)
     return config
@@ -402,18 +402,18 @@ def _require_neighbors(protocol: Any, plan: NodePlan) -> None:
         raise RequestTimeout(reason)
 
 
-# Values: what is typed on a command line, and what is printed as JSON.
+# Values: parsing command-line arguments, and printing results as JSON.
 #
-# Keys and ids are hexadecimal both ways; bytes are text where they are text.
+# Keys and ids are hexadecimal in both directions; printable bytes are shown as text.
 
 ID_FIELDS = frozenset({"id", "target", "peer", "returned", "key", "infohash"})
-"""Fields of events that hold ids; their types, plain numbers, do not tell."""
+"""Event fields that hold ids; they are plain integers, so the type does not show it."""
 
 JSON_SAFE = 2**53
-"""Beyond it a number is an id: many JSON readers would round it."""
+"""Integers from here up are printed as ids: many JSON readers would round them."""
 
 MICROSECONDS = 6
-"""Digits of times: no clock here tells more."""
+"""Decimal places of printed times; no clock here is more precise."""
 
 
 def event_line(event: Event, at_s: float) -> str:
@@ -425,7 +425,7 @@ def event_line(event: Event, at_s: float) -> str:
 
 
 def to_json(value: Any) -> Any:
-    r"""Return a verb's result as what JSON can say.
+    r"""Convert a method's result to JSON-compatible data.
 
     Examples
     --------
@@ -471,7 +471,7 @@ def _ids(value: Any) -> Any:
 
 
 def _name(key: Any) -> str:
-    """Return a JSON object's key for a dictionary's."""
+    """Convert a dictionary key to a JSON object key."""
     said = to_json(key)
     return said if isinstance(said, str) else json.dumps(said)
 
@@ -496,9 +496,9 @@ def _is_address(value: Any) -> bool:
 
 
 def arguments(verb: Callable[..., Any], texts: Sequence[str]) -> list[Any]:
-    """Return the arguments of a method, each made of its text by its annotation.
+    """Parse a method's arguments from strings, according to its type annotations.
 
-    Raises `LocalProtocolError` if there are too few or too many, or one cannot be read.
+    Raises `LocalProtocolError` if there are too few or too many, or one is malformed.
     """
     parameters = list(inspect.signature(verb).parameters.values())[1:]  # not self
     needed = sum(one.default is one.empty for one in parameters)
@@ -521,7 +521,8 @@ def _hints(verb: Callable[..., Any]) -> dict[str, Any]:
     try:
         return typing.get_type_hints(verb)
     except NameError as error:
-        # An annotation that only type checkers import; the verb cannot be called so.
+        # An annotation imported only for type checkers: the CLI cannot call this
+        # method.
         reason = f"cannot read the method's type annotations: {error}"
         raise LocalProtocolError(reason) from error
 
@@ -585,7 +586,7 @@ def _contact(text: str) -> Contact:
 
 
 def settings(kind: type[Any], pairs: Sequence[str]) -> Any:
-    """Return a protocol's settings with some changed, each given as ``NAME=VALUE``.
+    """Return a protocol's settings with ``NAME=VALUE`` overrides applied.
 
     Raises `LocalProtocolError` if a pair has no ``=``, names no setting, or its value
     is of a wrong type.

@@ -19,11 +19,11 @@ if TYPE_CHECKING:
     from p2pkit.net import NetNode
 
 SAVE_S = 2.0
-"""Seconds between two saves: what a killed process loses, and gets from its peers."""
+"""Seconds between saves; a killed node recovers newer data from its peers."""
 
 
 def prepare(plan: NodePlan, *, state: Path | None = None) -> Service:
-    """Return what loads a node's data from `state`, and keeps it there."""
+    """Return a service that loads a node's data from `state` and saves it there."""
     if state is None:
         return lambda _: nullcontext({})
     kind = plan.protocol_class

@@ -1,4 +1,4 @@
-"""`p2pkit node stream`: the source of a live show, or a viewer."""
+"""`p2pkit node stream`: the source of a live stream, or a viewer."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from p2pkit.services.web import serving
 def prepare(
     plan: NodePlan, *, source: Path | None = None, http: Address | None = None
 ) -> Service:
-    """Return what sends the playlist at `source`, and serves a player at `http`."""
+    """Return a service that publishes `source` and serves a player at `http`."""
     if source and not source.exists():
         may_come = source.suffix.lower() == ".m3u8" and source.parent.is_dir()
         if not may_come:

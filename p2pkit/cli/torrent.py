@@ -1,4 +1,4 @@
-"""`p2pkit get` and `play`, and what `p2pkit node bittorrent` shares: files on disk."""
+"""`p2pkit get`, `play` and `node bittorrent`: download and seed files on disk."""
 
 from __future__ import annotations
 
@@ -70,33 +70,33 @@ from p2pkit.services.web_seeds import WebSeed
 T = TypeVar("T")
 
 TICK_S = 0.5
-"""How often we look whether blocks come; who waits twice as long says for what."""
+"""Interval between progress checks; a stall that lasts for two is reported."""
 
 EVERYWHERE = ("0.0.0.0", "::")
 MAX_WEB_SEEDS = 20
 
 
 class Problems:
-    """Shows each problem of a tracker or web seed once, and remembers lasting ones."""
+    """Prints each tracker or web seed problem once, and tracks permanent ones."""
 
     def __init__(self) -> None:
         self.lasting: set[str] = set()
         self._shown: dict[str, str] = {}
 
     def __call__(self, source: str, problem: str, is_lasting: bool) -> None:
-        """Take a report; see `services.trackers.Report`."""
+        """Handle a report; see `services.trackers.Report`."""
         (self.lasting.add if is_lasting else self.lasting.discard)(source)
         if problem and self._shown.get(source) != problem:
-            line = f"{source[:200]}: {problem}"  # both may come from a stranger
+            line = f"{source[:200]}: {problem}"  # both are untrusted input
             warn("".join(one if one.isprintable() else "?" for one in line))
         self._shown[source] = problem
 
 
 def prepare(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
-    """Read all of a file or folder; return what seeds it.
+    """Hash a file or folder, and return a service that seeds it.
 
-    The plan's settings name the tracker that is told of it, if any, and the torrent's
-    version; its contacts are nodes of the DHT.
+    The plan's settings give the tracker to announce to, if any, and the torrent's
+    version; its contacts are DHT nodes.
     """
     if not share:
         return lambda node: nullcontext({})
@@ -131,7 +131,7 @@ def _files_to_share(path: Path) -> list[File]:
     for one in skipped:
         warn(f"{one} is not shared: it is no readable file, or links out of the folder")
     plain = [File(one.path, one.length) for one in files if one.link is None]
-    with suppress(P2PError, OSError):  # `_write_torrent` reports what is in the way
+    with suppress(P2PError, OSError):  # `_write_torrent` reports a conflicting file
         earlier = _read_torrent(_beside(path)).files
         if [replace(one, root=b"") for one in earlier if not one.is_padding] == plain:
             return plain
@@ -143,7 +143,7 @@ def _beside(path: Path) -> Path:
 
 
 def _write_torrent(path: Path, metainfo: Metainfo) -> str:
-    """Write the torrent beside its content, but never over one that others made."""
+    """Write the torrent next to its content; never overwrite a third-party one."""
     beside, torrent = _beside(path), metainfo.torrent()
     if beside.exists() and beside.read_bytes() != torrent:
         made_by = dictionary(beside.read_bytes()).get(b"created by")
@@ -163,9 +163,9 @@ def run_get(
     outside: bool,
     http: str | None = None,
 ) -> None:
-    """Get content into a folder; go on where an earlier try has ended.
+    """Download a torrent into a folder, resuming an earlier attempt.
 
-    With `http`, players are served there meanwhile, and afterwards until a signal.
+    With `http`, also serve media players at that address until a signal arrives.
     """
     wanted, door = _read(torrent), parse_address(http) if http else None
     contacts = [parse_address(one) for one in peers]
@@ -207,10 +207,10 @@ def _read_torrent(path: Path) -> Metainfo:
 
 
 class Getter:
-    """One node that gets something, and shows how far it is.
+    """Downloads one torrent on a single node, and shows the progress.
 
-    `contacts`: peers to ask first. `trackers`, `nodes` of the DHT: who may know more.
-    `outside`: whether they may be on other machines. `http`: where players ask.
+    `contacts`: initial peers. `trackers` and DHT `nodes`: sources of more peers.
+    `outside`: allow non-loopback addresses. `http`: the address to serve players at.
     """
 
     def __init__(
@@ -233,7 +233,7 @@ class Getter:
         self._sources = {f"tracker {url}" for url in trackers}
 
     async def get(self, wanted: Magnet | Metainfo, folder: Path) -> None:
-        """Get content into a folder; say where it is, and how much was fetched."""
+        """Download into a folder, then print the path and the bytes fetched."""
         listen = _own_address([*self.contacts, *self.nodes])
         if self.outside:
             listen = EVERYWHERE[":" in listen[0]], 0
@@ -270,7 +270,7 @@ class Getter:
         return replace(metainfo, web_seeds=wanted.web_seeds)
 
     async def _serve(self, node: BitTorrent, http: Address) -> None:
-        """Answer players, and print the address of the largest file."""
+        """Start the HTTP server for players, and print the largest file's URL."""
         videos = self._videos = Videos(node)
         address = await self._servers.enter_async_context(serving(http, videos.answer))
         largest = max(videos.files, key=lambda path: videos.files[path][1])
@@ -278,7 +278,7 @@ class Getter:
         say(json.dumps({"event": "playing", "url": root + quote(largest), "all": root}))
 
     async def _fill(self, metainfo: Metainfo, store: FileStore, node: NetNode) -> int:
-        """Get what a store lacks; return how many bytes that were."""
+        """Download the missing pieces; return their total size in bytes."""
         pieces = 0
         if store.root.exists():
             with _bar("verifying", metainfo.name, metainfo.length) as bar:
@@ -310,7 +310,7 @@ class Getter:
         return length - there
 
     async def _search(self, node: NetNode) -> None:
-        """Begin to ask trackers and the DHT for peers, unless that has begun."""
+        """Start peer discovery through trackers and the DHT, if not yet started."""
         if self._is_searching:
             return
         self._is_searching = True
@@ -322,7 +322,7 @@ class Getter:
             warn("--bootstrap is ignored: a private torrent does not use the DHT")
 
     async def _end_of(self, operation: Operation[T], node: BitTorrent) -> T:
-        """Wait for a result and say for what; fail when no source is left."""
+        """Wait for a result, reporting stalls; fail when no source is left."""
         self._ended.clear()
         operation.then(lambda _: self._ended.set())
         before = shown = ""
@@ -359,9 +359,9 @@ class Getter:
 
 
 def _own_address(contacts: Sequence[Address]) -> Address:
-    """Return a loopback address that is ours alone, where the system has many.
+    """Return a random loopback address, if the system supports more than one.
 
-    Clients take one connection from each host, and some none from their own.
+    Clients accept one connection per host, and some reject their own address.
     """
     shared = near(contacts)
     if ":" not in shared[0]:
@@ -372,7 +372,7 @@ def _own_address(contacts: Sequence[Address]) -> Address:
 
 
 def _bar(verb: str, name: str, length: int | None = None) -> tqdm[Any]:
-    """Return a bar for a terminal; where there is none it shows nothing."""
+    """Return a progress bar, which is disabled outside a terminal."""
     return tqdm(
         desc=f"{verb} {name[:30]}", total=length, unit="B", unit_scale=True,
         disable=None, file=sys.stderr,

@@ -21,7 +21,7 @@ SEARCH_SEEDS, SEARCH_S = 10_000, 100.0
 def run_trials(
     file: Path, seeds: int | None, only: str | None, stops: bool | None = None
 ) -> None:
-    """Run many seeds of each trial; write a report for each that does not hold.
+    """Run many seeds of each trial; write a report for each that does not pass.
 
     By default only a trial with a `Nemesis` stops at its first failing seed.
     """
@@ -55,7 +55,7 @@ def run_trials(
 
 
 def have_again(file: Path, only: str | None, page: Path) -> None:
-    """Replay the run that a report holds."""
+    """Replay the run stored in a report."""
     case = evidence.read(page)
     played = [one.play(case) for one in _trials_of(file, only).values()]
     say("\n".join(map(repr, played)))
@@ -70,7 +70,7 @@ def run_twice(file: Path, only: str | None) -> None:
 
 
 def run_conform(protocol: str, address: str) -> None:
-    """Say of each rule of a wire whether the node at an address keeps it."""
+    """Check the node at an address against each rule of its wire format."""
     broken = kept = 0
     for found in conform(proper_name(protocol), parse_address(address)):
         say(str(found))
@@ -100,7 +100,7 @@ def _names_in(file: Path) -> dict[str, Any]:
 
 
 def _declared_trial(name: str) -> Trial:
-    """Return the trial in a registered protocol's description, or that of the zoo."""
+    """Return a registered protocol's declared trial, or its trial from the zoo."""
     from p2pkit.harness.zoo import WHOLE
 
     trial = load(describe(PROTOCOLS[name]).trial, "the trial") or WHOLE.get(name)

@@ -20,7 +20,7 @@ from p2pkit.services.updates import DiskStore, Mirror, Shelf, write_private
 from p2pkit.services.web import serving
 
 SCAN_S = 2.0
-"""How often shared folders are looked at."""
+"""Interval between scans of the shared folders."""
 
 
 def prepare(
@@ -30,10 +30,10 @@ def prepare(
     http: Address | None = None,
     state: Path | None = None,
 ) -> Service:
-    """Read the packages in `share`; return what offers them and serves at `http`.
+    """Scan the packages in `share`; return a service that offers them at `http`.
 
-    The newest release is kept in `state`. A node that shares, has a state and is given
-    nobody's key is a publisher: it keeps a key of its own there, and signs.
+    The newest release is kept in `state`. A node with `share` and `state` but no
+    configured key is a publisher: it stores its own key there and signs releases.
     """
     for path in share:
         if not path.exists():
@@ -79,7 +79,7 @@ def prepare(
 async def _keep_offering(
     node: Updates, shelf: Shelf, store: DiskStore, secret: bytes
 ) -> None:
-    """Offer what is in the folders as they change; a publisher signs each change."""
+    """Rescan the folders and offer their packages; a publisher signs each change."""
     depot, before = node.spreading, None
     while True:
         release = depot.trust.release

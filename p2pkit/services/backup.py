@@ -1,4 +1,4 @@
-"""Backups: the disks of nodes in a folder.
+"""Backups: the saved state of nodes, stored in a folder.
 
 ``backup.json`` names the format's version, the protocol and each node. A node's disk is
 the file ``SHA256.disk``. The manifest is replaced last and in one step, so a backup
@@ -25,7 +25,7 @@ MANIFEST = "backup.json"
 VERSION = 1
 
 BATCH = 16
-"""Values that are restored at a time."""
+"""Number of values restored concurrently."""
 
 
 class BackupError(P2PError):
@@ -33,7 +33,7 @@ class BackupError(P2PError):
 
 
 class Disk(NamedTuple):
-    """What one node's `save` returned."""
+    """The saved state of one node, as returned by its `save`."""
 
     node: str
     address: Address
@@ -62,7 +62,7 @@ class _Manifest(_Versioned):
 def write_backup(
     folder: Path, protocol: type, disks: Sequence[Disk], *, overwrite: bool
 ) -> None:
-    """Save disks to a folder; files in it that are no part of a backup stay."""
+    """Save disks to a folder, leaving unrelated files in it untouched."""
     if not any(one.data for one in disks):
         reason = (
             "there is nothing to back up: choose nodes that are alive, of a protocol "
@@ -132,7 +132,7 @@ def _manifest(path: Path) -> _Manifest:
 
 def _read(path: Path, cure: str) -> bytes:
     try:
-        if path.is_file():  # a pipe would never end
+        if path.is_file():  # reading a pipe could block forever
             return path.read_bytes()
         why = "there is no such file"
     except OSError as error:
@@ -146,7 +146,7 @@ def replay(
     nodes: Sequence[int],
     call_many: Callable[..., list[Any]],
 ) -> None:
-    """Make the calls of a recovery at `nodes` in turn; then tell what was lost."""
+    """Make the recovery calls round-robin on `nodes`; raise if any value is lost."""
     if not nodes:
         reason = "no node is alive to take the backup: restart some first"
         raise BackupError(reason)

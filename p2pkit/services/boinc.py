@@ -1,4 +1,4 @@
-"""What BOINC nodes need of their machine: programs, processes to run them, a disk."""
+"""Host services for BOINC nodes: job programs, worker processes and storage."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ job = module.{name}
 
 
 def program_of(function: object) -> bytes:
-    """Return the program of a function, with all of the user's code that it uses."""
+    """Build a program from a function and all the user code that it depends on."""
     if not callable(function):
         reason = f"a job is a function of one input, not a {type(function).__name__}"
         raise LocalProtocolError(reason)
@@ -84,7 +84,7 @@ def program_of(function: object) -> bytes:
 
 
 def program_of_source(source: str, name: str) -> bytes:
-    """Return the program of a function in a file's text; it needs no library."""
+    """Build a program from a function in source code, without cloudpickle."""
     return _program(SOURCE.format(source=source, name=name))
 
 
@@ -96,7 +96,7 @@ def _program(job: str) -> bytes:
 
 @contextmanager
 def _own_modules_by_value() -> Iterator[None]:
-    """Have what is neither Python's nor installed travel whole, and not by name."""
+    """Pickle the user's modules by value; stdlib and installed ones by reference."""
     before = cloudpickle.list_registry_pickle_by_value()
     with ExitStack() as undo:
         for name, module in list(sys.modules.items()):
@@ -110,7 +110,7 @@ def _own_modules_by_value() -> Iterator[None]:
 
 
 def encoded(inputs: Iterable[Any]) -> list[bytes]:
-    """Return the input file of each input."""
+    """Serialize each input to the content of its input file."""
     try:
         return [values.dumps(one) for one in inputs]
     except (TypeError, RecursionError) as error:
@@ -119,7 +119,7 @@ def encoded(inputs: Iterable[Any]) -> list[bytes]:
 
 
 class JobFailed(P2PError):
-    """An input has no result; `results` has all others, and errors in between."""
+    """An input has no result; `results` holds each input's value or error."""
 
     results: list[Any]
 
@@ -138,7 +138,7 @@ def result_of(unit: Unit) -> Any:
     return JobFailed(f"input {unit.index} has no result: {why}")
 
 
-# Workers: a job that crashes, prints or holds the GIL must not take a node with it.
+# Workers: a job that crashes, prints or holds the GIL must not disrupt its node.
 
 WORKER = """
 import os, pickle, queue, signal, threading
@@ -169,14 +169,14 @@ while True:
     pickle.dump(reply, replies)
     replies.flush()
 """
-"""Answers each program and input with an output, or with the text of an error."""
+"""The worker's source: replies to each (program, input) with output or error text."""
 
 _cores = threading.Semaphore(os.cpu_count() or 1)
 _idle_workers: list[Popen[bytes]] = []
 
 
 def run_in_worker(ctx: Context, program: bytes, data: bytes) -> Operation[bytes]:
-    """Run a program in a worker process, while nodes go on talking."""
+    """Run a program in a worker process, without blocking the event loop."""
     loop, operation = asyncio.get_running_loop(), Operation[bytes]("compute")
 
     def wait() -> None:
@@ -224,7 +224,7 @@ class BoincWithWorkers(Boinc):
         self.machine.run = partial(run_in_worker, ctx)
 
 
-# The disk.
+# Persistent storage.
 
 FORMAT = 1
 
@@ -237,14 +237,14 @@ PRAGMA user_version = {FORMAT};
 
 
 class ProjectFile:
-    """A project's secret and rows in an SQLite file, which one process has at a time.
+    """A project's secret and rows in an SQLite file, locked by one process.
 
-    A new file gets the `secret` that is given.
+    A new file is initialized with `secret`.
     """
 
     def __init__(self, path: Path, secret: bytes) -> None:
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.touch(0o600)  # whoever reads the secret can sign programs
+        path.touch(0o600)  # anyone who reads the secret can sign programs
         with ExitStack() as failing:
             try:
                 self._sql = sqlite3.connect(path, timeout=1)
@@ -257,7 +257,7 @@ class ProjectFile:
             failing.pop_all()
 
     def write(self, rows: list[Row]) -> None:
-        """Store all of these rows, or none."""
+        """Store the rows in one transaction."""
         encode = msgspec.msgpack.encode
         with self._sql:
             self._sql.executemany(
@@ -267,7 +267,7 @@ class ProjectFile:
             )
 
     def close(self) -> None:
-        """Let go of the file."""
+        """Close the database and release its lock."""
         self._sql.close()
 
     def _read(self, secret: bytes) -> tuple[bytes, list[Row]]:

@@ -79,9 +79,9 @@ def has_content(path: Path, link: Ed2kLink) -> bool:
 
 @contextmanager
 def downloading(link: Ed2kLink, folder: Path) -> Iterator[File]:
-    """Yield the file ``HASH.part`` in a folder, and give it its name once complete.
+    """Yield the file ``HASH.part`` in a folder, and rename it once complete.
 
-    It holds only content, at the final offsets: hashing shows which parts are there.
+    It holds only content, at the final offsets: hashing shows which parts are present.
     """
     target, part = folder / link.name, folder / f"{link.hash.hex().upper()}.part"
     _require_unused(target)

@@ -1,4 +1,4 @@
-"""IPFS on disk: a store for more than memory holds, and files to and from a DAG."""
+"""IPFS on disk: a file-backed block store, and conversion between files and DAGs."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ from p2pkit.protocols.ipfs.unixfs import DagNode, Kind, Link
 
 
 class DiskBlocks(Blocks):
-    """Blocks in a CAR file that grows; only their places are in memory.
+    """Blocks in an append-only CAR file; only their offsets are kept in memory.
 
-    A damaged block counts as missing, and a last one that is half written is cut off.
+    A damaged block counts as missing, and a half-written last block is truncated.
     """
 
     def __init__(self, file: IO[bytes], max_bytes: int) -> None:
@@ -64,7 +64,7 @@ class DiskBlocks(Blocks):
 
 @contextmanager
 def open_blocks(folder: Path, name: str = "") -> Iterator[DiskBlocks]:
-    """Open a store that may fill the disk; without a `name` it leaves no file."""
+    """Open a store limited by free disk space; without a `name` it is temporary."""
     folder.mkdir(parents=True, exist_ok=True)
     with (
         (folder / name).open("a+b")
@@ -104,14 +104,14 @@ def add_path(
 
 
 def has_cid(path: Path, cid: Cid) -> bool:
-    """Tell whether one of the usual profiles gives this CID to what is at `path`."""
+    """Return whether `path` hashes to this CID under one of the known profiles."""
     profiles = [one for one in PROFILES.values() if one.version == cid.version]
     cids = (add_path(path, None, one, hidden=True) for one in profiles)
     return os.path.lexists(path) and cid in cids
 
 
 def write_path(root: Cid, blocks: Blocks, path: Path | str) -> None:
-    """Write a file or folder: whole or not at all, and never over other content."""
+    """Write a file or folder atomically, never overwriting different content."""
     measure(blocks, root)
     path = Path(path)
     with tempfile.TemporaryDirectory(".part", ".", path.parent) as scratch:
@@ -127,7 +127,7 @@ def write_path(root: Cid, blocks: Blocks, path: Path | str) -> None:
 
 
 def _unfold(cid: Cid, blocks: Blocks, path: Path) -> None:
-    """Create `path`; each way fails if it exists, so no symlink is ever followed."""
+    """Create `path`, failing if it exists, so that no symlink is ever followed."""
     node = blocks.node(cid)
     if node.is_folder:
         path.mkdir()

@@ -1,7 +1,7 @@
 """The IPFS gateway: ``GET /ipfs/CID/path``, for programs that speak only HTTP.
 
 With ``format=raw`` or ``format=car`` the client gets blocks and can verify them, so it
-need not trust the gateway. Without, it gets the file itself, and must.
+need not trust the gateway. Otherwise it gets the file itself, unverified.
 Source: the Trustless Gateway and Path Gateway specifications of IPFS.
 """
 
@@ -34,7 +34,7 @@ _ENTITY_BYTES = re.compile(r"(-?[0-9]{1,19}):(-?[0-9]{1,19}|\*)")
 
 
 async def answer(node: NetNode, request: Request) -> Response | Streamed:
-    """Answer from the store of an `Ipfs` node, which fetches what it lacks."""
+    """Serve a request from an `Ipfs` node's store, fetching missing blocks."""
     if not request.path.startswith("/ipfs/"):
         return text(404, "this is an IPFS gateway: ask for /ipfs/CID")
     reply = Reply(node, request)
@@ -47,17 +47,17 @@ async def answer(node: NetNode, request: Request) -> Response | Streamed:
 
 
 class Reply:
-    """The answer to one request."""
+    """Builds the response to one request."""
 
     def __init__(self, node: NetNode, request: Request) -> None:
         self.node, self.request = node, request
         self.blocks: Blocks = node.protocol.blocks
         self.options = _accepted(request.header("accept")) | request.query
         self.may_fetch = "only-if-cached" not in request.header("cache-control")
-        self.path: list[Cid] = []  # the blocks from the root to what was asked for
+        self.path: list[Cid] = []  # the blocks from the root to the target
 
     async def make(self) -> Response | Streamed:
-        """Resolve the path, and answer in the format that was asked for."""
+        """Resolve the path, and respond in the requested format."""
         form = self._option("format", "", "raw", "car")
         root, names = parse_path(self.request.path)
         self.path = [c async for c in self._fetching(resolve(self.blocks, root, names))]
@@ -143,7 +143,7 @@ class Reply:
         return Response(200, page.encode(), headers)
 
     async def _fetching(self, steps: Iterable[T]) -> AsyncGenerator[T, None]:
-        """Pass on the steps of a walk, each CID once its block is in the store."""
+        """Yield the steps of a DAG traversal, fetching each missing block first."""
         ipfs = self.node.protocol
         for step in steps:
             if isinstance(step, Cid) and step not in self.blocks:
@@ -151,7 +151,7 @@ class Reply:
                     reason = f"this node does not have block {step}"
                     raise NotFound(reason)
                 await self.node.network.run(ipfs.block(str(step)), inf)
-            await asyncio.sleep(0)  # a long walk must not keep the node from its peers
+            await asyncio.sleep(0)  # a long traversal must not block the event loop
             yield step
 
     def _open(self, cid: Cid) -> DagNode:
@@ -183,7 +183,7 @@ class Reply:
 
 
 def _accepted(accept: str) -> dict[str, str]:
-    """Return what an Accept header asks for, in the words of the query.
+    """Translate an Accept header into the equivalent query parameters.
 
     >>> _accepted("text/html, application/vnd.ipld.car; dups=y")
     {'format': 'car', 'car-dups': 'y'}

@@ -1,4 +1,4 @@
-"""Both ends of a live show: a camera's files on disk, and a player on HTTP."""
+"""Live streaming I/O: read a camera's HLS files, and serve a player over HTTP."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ from p2pkit.protocols.streaming.messages import (
 from p2pkit.services.web import text
 
 LOOK_S = 0.1
-"""How often the camera's playlist is looked at."""
+"""Interval between polls of the camera's playlist."""
 
 AGAIN_S = 60.0
-"""A kind of trouble is told again only after it has been away for so long."""
+"""A warning is repeated only after its problem has been absent for this long."""
 
 CLOCK_OFF_S = 60.0
 MAX_PLAYLIST_BYTES = 4 << 20
@@ -52,7 +52,7 @@ if (!video.canPlayType("application/vnd.apple.mpegurl"))
 
 
 class Trouble(LocalProtocolError):
-    """Something is wrong with a camera's file; `kind` is the same for its like."""
+    """A problem with a camera's file; `kind` groups problems of the same type."""
 
     def __init__(self, name: object, kind: str) -> None:
         super().__init__(f"{brief(str(name))} {kind}")
@@ -60,9 +60,9 @@ class Trouble(LocalProtocolError):
 
 
 class Camera:
-    """Publishes what a playlist on disk lists, no faster than it can be played.
+    """Publishes the segments of a playlist on disk, no faster than real time.
 
-    `path`: the playlist, or its folder. `warn`: is told of each kind of trouble once.
+    `path`: the playlist or its folder. `warn`: called once per kind of problem.
     """
 
     def __init__(self, path: Path, node: Stream, warn: Callable[[str], None]) -> None:
@@ -83,7 +83,7 @@ class Camera:
             await asyncio.sleep(LOOK_S)
 
     async def look(self) -> None:
-        """Publish what is new and due."""
+        """Publish the new segments that are due."""
         try:
             file, playlist = await asyncio.to_thread(self._find)
         except Trouble as trouble:
@@ -105,12 +105,12 @@ class Camera:
             self._tell(stuck, "check that the camera runs and makes key frames")
 
     def _place_in(self, playlist: hls.Playlist) -> int:
-        """Return where to go on: a recording from its start, a show near its end."""
+        """Return the next segment number; a live playlist starts near its end."""
         first, end = playlist.first, playlist.first + len(playlist.items)
         start = first if playlist.has_ended else max(first, end - BACKLOG)
         if self._next is None:
             return start
-        # Seen once, a shorter list may be one that is just being written.
+        # A playlist that is shorter on only one poll may be partly written.
         went_back, self._went_back = self._went_back, end < self._next
         if went_back and self._went_back:
             self._tell(Trouble(self.path, "has started anew"), "the show follows it")
@@ -136,7 +136,7 @@ class Camera:
             self._follows_gap or item.follows_gap,
             self._duration_s,
         )
-        if not self._is_on_air:  # a wrong target must not hold players back
+        if not self._is_on_air:  # a wrong target duration must not delay players
             stated_s = playlist.target_s if playlist.target_s > 0 else 0
             longest_s = max(one.duration_s for one in playlist.items)
             stated_s = min(MAX_SEGMENT_S, stated_s, 2 * max(duration_s, longest_s))
@@ -151,7 +151,7 @@ class Camera:
         self._due_s = max(self._due_s, self.now() - BACKLOG * duration_s) + duration_s
 
     def _take_times(self, playlist: hls.Playlist, item: hls.Item) -> None:
-        """Believe a segment's duration if it can be true; its date is of no use."""
+        """Accept a segment's duration if plausible; warn if its date is off."""
         longest_s = 2 * playlist.target_s if playlist.target_s > 0 else inf
         if 0.01 <= item.duration_s <= min(longest_s, MAX_SEGMENT_S):
             self._duration_s = item.duration_s
@@ -165,7 +165,7 @@ class Camera:
                 self._tell(trouble, "viewers go by the order of segments alone")
 
     def _find(self) -> tuple[Path, hls.Playlist]:
-        """Return the playlist; of a master playlist its first variant with video."""
+        """Return the playlist, or a master playlist's first variant with video."""
         file = self.path
         if file.is_dir():
             found = sorted(file.glob("*.[mM]3[uU]8"))
@@ -191,13 +191,13 @@ class Camera:
     def _is_master(self, file: Path) -> bool:
         try:
             return bool(self._playlist(file).variants)
-        except Trouble:  # reported if this file is the one that is chosen
+        except Trouble:  # reported later if this file is chosen
             return False
 
     def _playlist(self, file: Path) -> hls.Playlist:
         data = _read(file, hls.Part(str(file)), MAX_PLAYLIST_BYTES)
         if file not in self._parsed or self._parsed[file][0] != data:
-            if len(self._parsed) > 24:  # a folder's playlists fit
+            if len(self._parsed) > 24:  # enough for one folder's playlists
                 self._parsed.clear()
             try:
                 self._parsed[file] = data, hls.parse(decoded(data) or os.fsdecode(data))
@@ -213,7 +213,7 @@ class Camera:
         return init, read(item.media, MAX_SEGMENT_BYTES - len(init))
 
     def _inside(self, folder: Path, uri: str) -> Path:
-        """Return the file that a line names, if it is below the source's folder."""
+        """Resolve a playlist URI to a file, which must be in the source folder."""
         if not re.match(r"[A-Za-z][A-Za-z0-9+.-]*://|//", uri):
             is_plain = os.path.exists(folder / uri)  # ffmpeg does not quote names
             name = uri if is_plain else unquote(uri.partition("?")[0])
@@ -246,7 +246,7 @@ def _read(file: Path, part: hls.Part, most: int) -> bytes:
 
 
 class Screen:
-    """Answers a player: the page, the playlist and the segments."""
+    """Serves a player: the HTML page, the playlist and the segments."""
 
     def __init__(self, node: Stream) -> None:
         self.reel, self._is_ready = hls.Reel(), asyncio.Event()
@@ -260,7 +260,7 @@ class Screen:
             self._is_ready.clear()
 
     async def answer(self, request: Request) -> Response:
-        """Return what a player asks for."""
+        """Respond to a player's HTTP request."""
         name = request.path.lstrip("/")
         if name in ("", "index.html"):
             return _fresh(PAGE, "text/html; charset=utf-8")

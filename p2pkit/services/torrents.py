@@ -28,26 +28,26 @@ from p2pkit.protocols.bittorrent.pieces import BLOCK_BYTES, describe_store, is_w
 from p2pkit.protocols.bittorrent.untrusted import MAX_NAME_BYTES, shortened
 
 MAX_OPEN = 32
-"""Files of one torrent that are open at a time."""
+"""Maximum number of open files per torrent."""
 
 MIN_THREAD_BYTES, MAX_RUN_BYTES = 1 << 17, 1 << 22
-"""Consecutive blocks: fewer are not worth a thread, and more are not kept in memory."""
+"""Buffered consecutive blocks: the minimum worth a thread, and the maximum kept."""
 
 PART = ".p2pkit-part"
 
 Told = Callable[[int], object]
-"""Is told of bytes that were looked at."""
+"""A progress callback; receives the number of bytes just processed."""
 
 
 class FileStore:
-    """Files as one row of bytes.
+    """A torrent's files, addressed as one contiguous byte range.
 
-    `files`: in their order. `root`: the file, or the folder that holds the files.
-    `is_part`: whether it is incomplete, and may be written to.
+    `files`: in torrent order. `root`: the file, or the folder that holds the files.
+    `is_part`: whether the content is incomplete, and so writable.
 
-    Consecutive blocks are collected in memory, where their piece is hashed, and then
-    written by a worker thread. An error in writing is raised by the next call, at the
-    latest by `flush`. The thread has the files to itself: all other access waits.
+    Consecutive blocks are buffered in memory, where their piece is hashed, and then
+    written by a worker thread. A write error is raised by the next call, at the latest
+    by `flush`. The thread has exclusive use of the files: all other access waits.
     """
 
     def __init__(
@@ -62,7 +62,7 @@ class FileStore:
         self._writing: Future[None] | None = None
 
     def read(self, at: int, size: int) -> bytes:
-        """Return the bytes at a place; fewer where a file ends too early."""
+        """Return `size` bytes at an offset, or fewer if a file is too short."""
         start = at - self._run_at
         if 0 <= start <= self._run_bytes - size:
             self._run = [b"".join(self._run)]
@@ -88,7 +88,7 @@ class FileStore:
         return b"".join(found)
 
     def write(self, at: int, data: bytes) -> None:
-        """Put bytes at a place."""
+        """Write bytes at an offset."""
         if len(data) != BLOCK_BYTES or not self.is_part:
             self.flush()
             self._write(at, data)
@@ -100,7 +100,7 @@ class FileStore:
         self._run_bytes += len(data)
 
     def flush(self) -> None:
-        """Return once all that was written is in the files."""
+        """Block until all buffered writes have reached the files."""
         self._write_run(in_thread=False)
 
     def _write_run(self, *, in_thread: bool) -> None:
@@ -129,7 +129,7 @@ class FileStore:
                 raise self._said(index, "written", error) from error
 
     def close(self) -> None:
-        """Close the files; what is read or written next opens them again."""
+        """Close the files; the next read or write reopens them."""
         try:
             self.flush()
         finally:
@@ -167,7 +167,7 @@ class FileStore:
                 raise self._said(index, "written", error) from error
 
     def spans(self, at: int, size: int) -> Iterator[tuple[int, int, int]]:
-        """Yield which files a stretch is in: index, place in the file, and length."""
+        """Map a byte range to files: yield file index, file offset and length."""
         index = bisect_right(self._ends, at)
         while size > 0 and index < len(self.files):
             start = at - (self._ends[index] - self.files[index].length)
@@ -184,15 +184,15 @@ class FileStore:
             if is_written:
                 self._require_inside(path)
                 path.parent.mkdir(parents=True, exist_ok=True)
-                path.touch()  # opening for reading and writing makes no file
+                path.touch()  # mode "r+" does not create the file
             file = FileIO(path, "r+" if is_written else "r")
             if len(self._open) >= MAX_OPEN:
                 self._open.pop(next(iter(self._open))).close()
-        self._open[key] = file  # as the one used last
+        self._open[key] = file  # mark as most recently used
         return file
 
     def _require_inside(self, path: Path) -> None:
-        """Raise `LocalProtocolError` if a link there leads out of the folder."""
+        """Raise `LocalProtocolError` if read-only or `path` leaves the folder."""
         home = self.root.parent.resolve()
         if not (self.is_part and path.resolve().is_relative_to(home)):
             reason = f"{path} is not to be written to, or leads out of {home} by a link"
@@ -204,9 +204,9 @@ class FileStore:
 
 
 def open_store(metainfo: Metainfo, folder: Path) -> FileStore:
-    """Return where a torrent's content is to be in a folder, or is already.
+    """Return the store for a torrent's new or existing content in a folder.
 
-    Look at what it has with `verified`, and call `settle` when all of it is there.
+    Check its pieces with `verified`, and call `settle` once it is complete.
     """
     whole = folder / metainfo.name
     if whole.exists():
@@ -218,7 +218,7 @@ def open_store(metainfo: Metainfo, folder: Path) -> FileStore:
 
 
 def settle(metainfo: Metainfo, store: FileStore) -> Path:
-    """Give complete content its name, and return where it is."""
+    """Rename complete content to its final name, and return the path."""
     if store.is_part:
         store.finish()
         whole = store.root.with_name(metainfo.name)
@@ -232,9 +232,9 @@ def settle(metainfo: Metainfo, store: FileStore) -> Path:
 
 
 async def verified(metainfo: Metainfo, store: FileStore, told: Told) -> int:
-    """Return the pieces that are there and right: bit i stands for piece i.
+    """Hash the stored pieces; return a bitmask in which bit i marks piece i valid.
 
-    Others have their turn after each piece.
+    Yields to the event loop after each piece.
     """
     pieces = 0
     for index in range(metainfo.count):
@@ -270,7 +270,7 @@ def describe_path(
 
 
 def files_in(path: Path) -> tuple[list[File], list[Path]]:
-    """Return the files to share, and what is left out: links that lead out, devices."""
+    """Return the files to share, and skipped paths such as devices or outside links."""
     if not path.is_dir():
         return [_file(path, ())], []
     files, skipped, root = [], [], path.resolve()
@@ -291,5 +291,5 @@ def _file(path: Path, parts: tuple[str, ...]) -> File:
 
 
 def _encoded(path: Path) -> list[bytes]:
-    """Return what files are ordered by in version 2."""
+    """Return the sort key that orders files in BitTorrent v2."""
     return [part.encode(errors="replace") for part in path.parts]
