@@ -1,7 +1,7 @@
-"""Recovery: from the saved disks of a store to the calls that fill another one.
+"""Recovery: turn the saved disks of a store into calls that refill a new cluster.
 
-Where data belongs depends on who is in the cluster, so disks cannot just be handed out.
-What they hold is written again instead, and the new cluster places it by its own rules.
+Data placement depends on the cluster's membership, so disks cannot just be reassigned.
+Their contents are written again instead, and the new cluster places them itself.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from p2pkit.protocols.registry import declared, load
 
 
 class Rewrite(NamedTuple):
-    """A call that brings data back, at any one node or at all of them."""
+    """A method call that restores data, made at any one node or at all of them."""
 
     verb: str
     args: tuple[Any, ...]
@@ -21,11 +21,11 @@ class Rewrite(NamedTuple):
 
 
 Recovery = Callable[[Sequence[bytes]], Iterator[Rewrite | str]]
-"""Yields the calls for some disks, and a sentence for each value that is lost."""
+"""A function from disks to restoring calls, and an error message per lost value."""
 
 
 def recovery_of(protocol: type) -> Recovery | None:
-    """Return the recovery for the disks that a class saves; None if there is none."""
+    """Return the recovery function for a protocol's saved disks, or None."""
     saver = next((one for one in protocol.__mro__ if "save" in vars(one)), protocol)
     owner, description = declared(saver)
     found: Recovery | None = load(description.recovery, "the recovery")

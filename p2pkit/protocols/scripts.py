@@ -17,7 +17,7 @@ def reach(
     reached: Callable[[], Collection[str]],
     among: Sequence[Actor] | None = None,
 ) -> Script:
-    """Wait until `reached` names all running nodes, or those `among`; say how many.
+    """Wait until `reached` lists all running nodes, or those `among`; summarize.
 
     The script fails with the number reached if that takes longer than `SPREAD_S`.
     """
@@ -77,7 +77,7 @@ def at_random(action: Callable[[Actor, str], Script]) -> Callable[[Stage], Scrip
 
 
 SONGS = 8
-"""Different songs; each has several copies, since a search may miss a rare one."""
+"""Number of distinct songs; each has several copies, as a search may miss rare ones."""
 
 
 def song_of(node: Actor) -> str:
@@ -94,7 +94,7 @@ def share(node: Actor, name: str = "my song.mp3") -> Script:
 def share_songs(nodes: Sequence[Actor]) -> Script:
     """Have each of these nodes share a file."""
     yield [x.share(f"{song_of(x)} song.mp3", song_of(x).encode() * 64) for x in nodes]
-    yield 0.5  # for indexes and query tables to learn of them
+    yield 0.5  # let indexes and query routing tables update
 
 
 def agree(stage: Stage, what: str, read: Callable[[Actor], Call]) -> Script:

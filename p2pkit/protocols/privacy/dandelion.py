@@ -4,7 +4,7 @@ What it shows: the node that hands a spy a rumor is rarely its source. No encryp
 needed, and the cost is a few hops of latency. For teaching: not an anonymity tool.
 Source: BIP 156. Simplified: a stem peer is any neighbor, since links have no direction
 here; epochs have a fixed length, and routes are not balanced over the stem peers. The
-source never fluffs at once, and a stem that meets itself ends there.
+source never fluffs at once, and a stem that loops back ends there.
 Read first: ``diffusion.py``. Read next: ``onion.py``.
 """
 
@@ -32,7 +32,7 @@ from p2pkit.protocols.privacy.diffusion import Diffusion, DiffusionConfig
 from p2pkit.protocols.rumor.news import Body, Tell, require_body, rumor_id
 
 MAX_EMBARGOES = 4096
-"""Maximum rumors in their stem phase at one node; further ones are refused."""
+"""Maximum rumors in their stem phase at one node; further ones are rejected."""
 
 MAX_ROUTES = 1024
 """Maximum senders whose route is remembered."""
@@ -51,7 +51,7 @@ class Stemmed(Heard, frozen=True):
 class DandelionConfig(DiffusionConfig, frozen=True, kw_only=True):
     """Settings of Dandelion."""
 
-    # That a node which receives a stem starts the diffusion (BIP 156: 10 %)
+    # Probability that a node receiving a stem starts the diffusion (BIP 156: 10 %)
     fluff_probability: Annotated[float, Meta(ge=0.0, le=1.0)] = 0.1
     # Neighbors that a node passes stems to (BIP 156: two)
     stem_peers: Annotated[int, Meta(ge=1, le=64)] = 2
@@ -93,7 +93,7 @@ class Dandelion(Diffusion):
         body, rumor = message.body, rumor_id(message.body)
         if isinstance(message, Tell):
             self._diffuse(body, sender)
-        elif rumor in self.embargoes:  # the stem has run in a circle
+        elif rumor in self.embargoes:  # the stem has looped back
             self._diffuse(body, None)
         elif len(self.embargoes) >= MAX_EMBARGOES:
             reason = "too many rumors in their stem phase"
@@ -117,7 +117,7 @@ class Dandelion(Diffusion):
         self.embargoes[rumor_id(body)] = self.ctx.after(wait_s, fluff)
 
     def _route(self, sender: Address | None) -> Address:
-        """Return the stem peer for a sender's rumors, or with None for our own.
+        """Return the stem peer for a sender's rumors, or for our own if None.
 
         It is fixed for an epoch: each new route gives spies another look at the source.
         """

@@ -1,7 +1,7 @@
 """Diffusion: flooding with an independent random delay for each neighbor.
 
 What it shows: random delays blur the order of arrival, but a rumor still spreads
-symmetrically around its source, so the first node that tells a spy is a good guess.
+symmetrically around its source, so the first node that reaches a spy is a good guess.
 Source: Bitcoin's transaction relay, as BIP 156 describes it.
 Read next: ``dandelion.py`` and ``onion.py``, which start the diffusion somewhere else.
 """

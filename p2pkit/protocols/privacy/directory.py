@@ -51,7 +51,7 @@ class Directory:
         self._timer: Timer | None = None
 
     def fetch(self, relays: Sequence[Address]) -> Operation[None]:
-        """Ask relays for their keys; the silent ones are asked until they respond."""
+        """Request the keys of `relays`, retrying until each has responded."""
         if not all(isinstance(one, tuple) for one in relays):
             reason = (
                 f"cannot add the relays {brief(relays)}: pass a list of (host, port) "
@@ -69,7 +69,7 @@ class Directory:
         return fetching
 
     def on_key(self, sender: Address, message: Key) -> None:
-        """Answer any node, but list only the relays that we were given."""
+        """Reply to any node, but store the keys of configured relays only."""
         if message.wants_reply:
             self.ctx.send(sender, Key(self.public, wants_reply=False))
         if sender in self._missing or sender in self.keys:

@@ -25,17 +25,17 @@ from p2pkit.core import LocalProtocolError, RemoteProtocolError, Rng
 KEY_BYTES = 32
 
 MAX_MESSAGE_BYTES = 512
-"""Maximum length of a message, and what each is padded to; about one Tor cell."""
+"""Maximum message length, to which all are padded; about one Tor cell."""
 
 FORWARD, DELIVER, PUBLISH = b"F", b"D", b"P"
-"""A layer's first byte: what the node that removes it is to do with the rest."""
+"""Commands, in a layer's first byte, for the node that removes the layer."""
 
 OUT, BACK = bytes(12), bytes(11) + b"\x01"
 """Nonces. Constants are safe, since a key encrypts once in each direction."""
 
 
 class Layer(NamedTuple):
-    """What a node finds when it removes its layer."""
+    """The decrypted contents of one onion layer."""
 
     command: bytes
     next_key: bytes  # the public key of the next hop; empty in the last layer
@@ -93,7 +93,7 @@ def wrap(
 
 
 def peel(own: KeyPair, onion: bytes) -> Layer:
-    """Remove the outer layer; raise `RemoteProtocolError` unless it is ours, intact."""
+    """Remove the outer layer; raise `RemoteProtocolError` if it does not decrypt."""
     key = own.agree(onion[:KEY_BYTES])
     plain = decrypt(key, OUT, onion[KEY_BYTES:])
     command, rest = plain[:1], plain[1:]

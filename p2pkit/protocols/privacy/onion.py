@@ -60,7 +60,7 @@ class Receipt(Message, frozen=True, gc=False):
 
 
 class Relayed(Event, frozen=True):
-    """A relay forwarded an onion: all that it learned from doing so."""
+    """A relay forwarded an onion; the fields are all that the relay learned."""
 
     previous: Address
     next: Address
@@ -79,7 +79,7 @@ class OnionConfig(DiffusionConfig, frozen=True, kw_only=True):
 
     # Whether a sender keeps its entry relay, as in Tor, or draws one for each circuit
     guards: bool = True
-    # Wait for a receipt, which crosses eight links; a lost onion is not sent again
+    # Timeout for a receipt (eight links in all); a lost onion is not resent
     receipt_s: Annotated[float, Meta(gt=0.0, le=3600.0)] = 5.0
 
 
@@ -99,7 +99,7 @@ class Onion(Diffusion):
         self.inbox: list[bytes] = []
         self._numbers = count(1)
         self._seen: Recent[bytes, None] = Recent(MAX_CIRCUITS)
-        # By outgoing link and circuit: what to do with the receipt that comes back.
+        # Receipt handlers, by outgoing link and circuit.
         self._back: Recent[tuple[Address, bytes], Any] = Recent(MAX_CIRCUITS)
 
     def send(self, to: Address, message: bytes) -> Operation[list[Address]]:
@@ -121,7 +121,7 @@ class Onion(Diffusion):
         if self.guards in ([], [to]):
             self.guards.append(rng.choice(relays))
         guard = next(one for one in self.guards if one != to)
-        if guard not in relays:  # or blocking a guard would make us pick another
+        if guard not in relays:  # otherwise blocking a guard would force a new one
             reason = (
                 f"the guard {format_address(guard)} has not sent its key since this "
                 "node restarted: check that it is running and among this node's relays"
@@ -211,7 +211,7 @@ class Onion(Diffusion):
         return self.directory.fetch(relays)
 
     def _steps(self, hops: list[Address], began_s: float) -> tuple[Step, ...]:
-        """Return a circuit for the trace; the sender cannot time the single hops."""
+        """Return a circuit's trace steps; the sender cannot time individual hops."""
         ids = tuple(self.choose_id(self.ctx.rng, one, None) for one in hops)
         now_s = self.ctx.now()  # equal times mark the steps as one forwarded request
         return tuple(
@@ -239,7 +239,7 @@ class Onion(Diffusion):
         return {**super().inspect(), **own, "relays": len(self.directory.keys)}
 
     def save(self) -> bytes:
-        """Keep the guards: each new one is another chance to pick a spy."""
+        """Save the guards, since each new guard risks picking a spy."""
         return msgpack.encode(self.guards)
 
     def restore(self, saved: bytes) -> None:

@@ -42,13 +42,13 @@ def publish(node: Actor, text: str = "hello", topic: str = TOPIC) -> Script:
 
 
 def subscribe(node: Actor, topic: str = TOPIC) -> Script:
-    """Receive what is published on a topic."""
+    """Subscribe to a topic."""
     yield node.subscribe(topic)
     return f"{node} subscribes to {topic}."
 
 
 def unsubscribe(node: Actor, topic: str = TOPIC) -> Script:
-    """Stop receiving a topic."""
+    """Unsubscribe from a topic."""
     yield node.unsubscribe(topic)
     return f"{node} no longer subscribes to {topic}."
 

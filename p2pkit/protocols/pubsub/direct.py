@@ -16,7 +16,7 @@ class Direct(PubSub):
     """A pub/sub node that sends directly to each subscriber; needs a complete graph."""
 
     def spread(self, number: bytes, message: Publish, sender: Address | None) -> None:
-        """Send our own messages to every subscriber, and pass on none."""
+        """Send our own messages to every subscriber; never forward those of others."""
         if sender is None:
             for peer in self.topics.peers(message.topic):
                 self.links.send(peer, message)

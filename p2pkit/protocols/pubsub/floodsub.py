@@ -1,8 +1,8 @@
-"""Floodsub: pass every message on to every neighbor that wants its topic.
+"""Floodsub: forward every message to every neighbor subscribed to its topic.
 
 What it shows: with n subscribers and E links between them one message costs exactly ``2
 E - n + 1`` transmissions on a connected overlay, from any source: each node sends to
-all its neighbors except the sender. Nodes that do not want a topic pass none on.
+all its neighbors except the sender. Only subscribers forward a topic.
 Source: the libp2p specification of floodsub.
 Read next: ``gossipsub.py``.
 """
@@ -20,7 +20,7 @@ class Floodsub(PubSub):
     """A pub/sub node that floods each message to all subscribed neighbors."""
 
     def spread(self, number: bytes, message: Publish, sender: Address | None) -> None:
-        """Send a message to each subscribed neighbor but the one it came from."""
+        """Send a message to each subscribed neighbor except its sender."""
         hops = 1 if sender is None else message.hops + 1
         further = msgspec.structs.replace(message, hops=hops)
         for peer in self.topics.peers(message.topic):

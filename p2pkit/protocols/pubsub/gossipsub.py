@@ -1,8 +1,8 @@
-"""Gossipsub: full messages along a mesh of few links, names of messages to others.
+"""Gossipsub: full messages over a sparse mesh, and message ids to other peers.
 
-What it shows: a mesh of about d links a topic costs a constant number of copies, in a
-network of whatever size; gossip beside it repairs what the mesh misses; scores keep
-links with peers that do their part.
+What it shows: a mesh of about d links per topic costs a constant number of copies in a
+network of any size; gossip recovers the messages that the mesh misses; scores keep
+well-behaved peers in the mesh.
 Source: the libp2p specifications of gossipsub 1.0 ("mesh maintenance", "gossip
 emission", "message cache") and 1.1 (backoff, scores, limits on what a peer may announce
 and ask for). Left out: peer exchange on prune.
@@ -42,7 +42,7 @@ from p2pkit.protocols.pubsub.node import PubSub
 from p2pkit.protocols.pubsub.score import Scores
 
 MAX_BACKOFFS = 4_096
-"""Peers and topics that a backoff is kept for; the oldest is forgotten first."""
+"""Maximum (peer, topic) pairs in backoff; the oldest is evicted first."""
 
 
 class Gossipsub(PubSub):
@@ -99,7 +99,7 @@ class Gossipsub(PubSub):
         return self.scores.of(peer)
 
     def spread(self, number: bytes, message: Publish, sender: Address | None) -> None:
-        """Send a message along the mesh, and keep it for those who will ask."""
+        """Forward a message over the mesh, and cache it for `IWant` requests."""
         self.gossip.keep(number, message)
         if sender is None:
             peers = self._audience(message.topic)
@@ -155,11 +155,11 @@ class Gossipsub(PubSub):
 
 
 class Mesh:
-    """The mesh links of one node, and its fanout for topics it only publishes on.
+    """One node's mesh links, and its fanout peers for topics it only publishes on.
 
-    Each node wants about d links a topic: too few and it grafts some, too many and it
-    prunes some. Both ends agree, for a graft is answered by a prune where it is not
-    welcome, and whoever was pruned waits.
+    The target degree is d per topic: with too few links a node grafts, with too many it
+    prunes. Links stay symmetric, because an unwanted graft is answered with a prune,
+    and a pruned peer backs off.
     """
 
     def __init__(self, node: Gossipsub) -> None:
@@ -170,7 +170,7 @@ class Mesh:
         self.backoff = Backoff(node.ctx)
 
     def join(self, topic: str) -> None:
-        """Begin a mesh, with the peers that our publications went to, if any."""
+        """Build a topic's mesh, starting with its fanout peers, if any."""
         known = self.fanout.pop(topic, {})
         self.links[topic] = {}
         good = [peer for peer in known if self.node.score(peer) >= 0]
@@ -178,13 +178,13 @@ class Mesh:
         self._graft(topic, self._choose(topic, self.config.d - len(self.links[topic])))
 
     def leave(self, topic: str) -> None:
-        """End a mesh, and tell its peers that we may be back soon."""
+        """Prune all mesh links of a topic, with the unsubscribe backoff."""
         for peer in list(self.links.get(topic, ())):
             self._prune(topic, peer, self.config.unsubscribe_backoff_s)
         self.links.pop(topic, None)
 
     def targets(self, topic: str) -> list[Address]:
-        """Return whom a message of ours goes to; without a mesh they are the fanout."""
+        """Return the peers to publish to: the mesh, or the fanout if unsubscribed."""
         if topic in self.links:
             return list(self.links[topic])
         if topic not in self.fanout and len(self.fanout) >= self.config.max_topics:
@@ -195,10 +195,10 @@ class Mesh:
         return list(fanout)
 
     def on_graft(self, sender: Address, message: Graft) -> None:
-        """Take a peer into the mesh, or send it away."""
+        """Add the sender to the mesh, or reject it with a prune."""
         topic = message.topic
         if topic not in self.links or sender in self.links[topic]:
-            return  # a peer must not learn by asking which topics we have
+            return  # a peer must not be able to probe for our topics
         in_backoff = (sender, topic) in self.backoff
         full = len(self.links[topic]) >= self.config.d_high
         if in_backoff or full or self.node.score(sender) < 0:
@@ -210,19 +210,19 @@ class Mesh:
         self._add(topic, sender)
 
     def on_prune(self, sender: Address, message: Prune) -> None:
-        """Lose a mesh link; the peer is not asked again for a while."""
+        """Remove the sender from the mesh, and start its backoff."""
         self._drop(message.topic, sender)
         self.backoff.begin(sender, message.topic, message.backoff_s)
 
     def on_lost(self, peer: Address) -> None:
-        """Forget a peer that is gone."""
+        """Remove a disconnected peer from all meshes and fanouts."""
         for topic in self.links:
             self._drop(topic, peer)
         for fanout in self.fanout.values():
             fanout.pop(peer, None)
 
     def heartbeat(self) -> None:
-        """Mend what has too few links, or too many, or bad ones."""
+        """Restore mesh degrees, prune bad peers, and expire fanouts and backoffs."""
         for topic in self.links:
             self._tend(topic)
         for topic in [one for one in self._published_s if one not in self.fanout]:
@@ -246,7 +246,7 @@ class Mesh:
                 self._prune(topic, peer, config.backoff_s)
 
     def _surplus(self, topic: str) -> list[Address]:
-        """Return the links to cut: random ones, the best-scored and our own spared."""
+        """Return random links to prune, sparing the best-scored and outbound ones."""
         peers = self.ctx.rng.sample(list(self.links[topic]), len(self.links[topic]))
         if self.config.scoring:
             peers.sort(key=self.node.score, reverse=True)
@@ -288,31 +288,31 @@ class Mesh:
 
 
 class Gossip:
-    """The messages of the last rounds, and what is said about them beside the mesh.
+    """The message cache of the last heartbeats, and the `IHave`/`IWant` exchange.
 
-    Full messages along few links are cheap and can be cut off; names of messages to
-    random others are cheaper still, and find a way around.
+    A sparse mesh is cheap but can be partitioned; gossiping message ids to random peers
+    outside the mesh is cheaper still, and routes around the gap.
     """
 
     def __init__(self, node: Gossipsub) -> None:
         self.node, self.ctx, self.config = node, node.ctx, node.config
-        # Windows of one round each, the newest first.
+        # History windows, one per heartbeat, newest first.
         self._windows: list[dict[bytes, Publish]] = [{}]
         self._kept_bytes = 0
-        self._heard: dict[Address, int] = {}  # announcements in this round
-        self._asked: dict[Address, int] = {}  # ids asked for in this round
+        self._heard: dict[Address, int] = {}  # IHaves received in this heartbeat
+        self._asked: dict[Address, int] = {}  # ids requested in this heartbeat
         self._resent: dict[tuple[Address, bytes], int] = {}
         self._promises: dict[bytes, tuple[Address, float]] = {}
 
     def keep(self, number: bytes, message: Publish) -> None:
-        """Keep a message for those who will ask."""
+        """Cache a message for `IWant` requests."""
         self._promises.pop(number, None)
         if self._kept_bytes + len(message.payload) <= self.config.keep_bytes:
             self._windows[0][number] = message
             self._kept_bytes += len(message.payload)
 
     def on_ihave(self, sender: Address, message: IHave) -> None:
-        """Ask for what we lack, within limits."""
+        """Request the announced messages not seen yet, up to the per-peer limits."""
         if message.topic not in self.node.topics.ours:
             return
         self._heard[sender] = self._heard.get(sender, 0) + 1
@@ -327,14 +327,14 @@ class Gossip:
         if not wanted:
             return
         self._asked[sender] = asked + len(wanted)
-        # One of them, drawn by chance, is the peer's promise: all would be too much
-        # to remember, and a liar cannot know which one to keep.
+        # Track one random id as the peer's promise: tracking all costs too much memory,
+        # and a malicious peer cannot know which one is checked.
         due_s = self.ctx.now() + self.config.promise_s
         self._promises[self.ctx.rng.choice(wanted)] = sender, due_s
         self.node.links.send(sender, IWant(tuple(wanted)))
 
     def on_iwant(self, sender: Address, message: IWant) -> None:
-        """Send what is asked for, but nothing for ever."""
+        """Send the requested messages, each at most `max_resends` times per peer."""
         for number in dict.fromkeys(message.ids):
             found = self._find(number)
             if found is None:
@@ -347,7 +347,7 @@ class Gossip:
             self.node.links.send(sender, further)
 
     def heartbeat(self) -> None:
-        """Tell some peers what there is, and let what is old go."""
+        """Penalize broken promises, emit gossip, and shift the message cache."""
         self._keep_promises()
         for topic in {**self.node.mesh.links, **self.node.mesh.fanout}:
             self._announce(topic)
@@ -400,7 +400,7 @@ class Gossip:
 
 
 class Backoff:
-    """Whom not to ask about which topic, each pair until a time of its own."""
+    """The (peer, topic) pairs that must not be grafted, each with its expiry time."""
 
     def __init__(self, ctx: Context) -> None:
         self.ctx = ctx
@@ -410,7 +410,7 @@ class Backoff:
         return self._until_s.get(pair, 0.0) > self.ctx.now()
 
     def begin(self, peer: Address, topic: str, seconds: float) -> None:
-        """Leave a peer alone about a topic from now on, for so long."""
+        """Start a backoff of `seconds` for a peer and topic."""
         self._until_s.put((peer, topic), self.ctx.now() + seconds)
 
     def forget_old(self) -> None:

@@ -1,7 +1,7 @@
-"""Messages of publish and subscribe, on a framing of our own.
+"""Publish/subscribe messages, in p2pkit's own wire format.
 
-Source: the libp2p specifications of floodsub and gossipsub 1.0 and 1.1, which put the
-same into one protobuf frame.
+Source: the libp2p specifications of floodsub and gossipsub 1.0 and 1.1, which carry the
+same fields in one protobuf frame.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from p2pkit.core import Hello, Message, MsgpackCodec, Settings
 NONCE_BYTES = 8
 
 MAX_BYTES = 1 << 17
-"""A payload of 64 KiB with its head, or 5000 ids of 16 bytes."""
+"""Enough for a 64 KiB payload with its header, or 5000 ids of 16 bytes."""
 
 Topic = Annotated[str, Meta(max_length=128)]
 Topics = Annotated[tuple[Topic, ...], Meta(max_length=256)]
@@ -24,14 +24,14 @@ MessageIds = Annotated[tuple[MessageId, ...], Meta(max_length=5_000)]
 
 
 class Subscriptions(Message, frozen=True):
-    """Topics the sender subscribes to from now on, and those it does not any more."""
+    """The topics that the sender subscribes to and unsubscribes from."""
 
     add: Topics = ()
     remove: Topics = ()
 
 
 class Publish(Message, frozen=True):
-    """A message on a topic; `hops` counts the links it has crossed with this one."""
+    """A message on a topic; `hops` counts the links crossed, including this one."""
 
     topic: Topic
     nonce: Annotated[bytes, Meta(max_length=NONCE_BYTES)]
@@ -40,27 +40,27 @@ class Publish(Message, frozen=True):
 
 
 class Graft(Message, frozen=True):
-    """You are in my mesh for this topic."""
+    """A notice that the sender has added the receiver to its mesh for a topic."""
 
     topic: Topic
 
 
 class Prune(Message, frozen=True):
-    """You are not, and need not ask again for so many seconds."""
+    """A notice of removal from the sender's mesh: do not graft for `backoff_s`."""
 
     topic: Topic
     backoff_s: Annotated[float, Meta(ge=0.0, le=3600.0)]
 
 
 class IHave(Message, frozen=True):
-    """Messages of a topic that I have."""
+    """Gossip: the ids of recent messages on a topic that the sender has cached."""
 
     topic: Topic
     ids: MessageIds
 
 
 class IWant(Message, frozen=True):
-    """Send me these."""
+    """A request for the messages with these ids."""
 
     ids: MessageIds
 
@@ -81,15 +81,15 @@ class PubSubConfig(Settings, frozen=True, kw_only=True):
     Parameters
     ----------
     redial_s : float
-        Seconds between two tries to reach neighbors that are not there.
+        Seconds between attempts to reconnect to disconnected neighbors.
     dial_s : float
-        Seconds until `bootstrap` is content with the neighbors that have answered.
+        Seconds after which `bootstrap` finishes with the neighbors connected so far.
     seen_s : float
         Seconds a message is remembered, so that none is delivered twice (120).
     max_links, max_topics, memory : int
-        Peers that may hold a stream to us, topics of one peer, messages remembered.
+        Maximum connected peers, topics per peer, and message ids remembered.
     max_payload_bytes : int
-        Longest payload.
+        Maximum payload size.
     """
 
     redial_s: Seconds = 10.0
@@ -102,7 +102,7 @@ class PubSubConfig(Settings, frozen=True, kw_only=True):
 
 
 class Weights(Settings, frozen=True, kw_only=True):
-    """What counts how much in scores; the specification leaves all of it open.
+    """Peer scoring parameters; the specification leaves their values open.
 
     Rewards are positive and penalties negative.
     """
@@ -115,20 +115,20 @@ class Weights(Settings, frozen=True, kw_only=True):
     invalid: float = -20.0
     crowd: float = -10.0
     behavior: float = -5.0
-    # Unit of P1, and the most that P1, P2 and P3's deliveries count
+    # Time unit of P1, and the caps on the counters of P1, P2 and P3
     time_quantum_s: float = 1.0
     time_cap: float = 300.0
     first_cap: float = 20.0
     mesh_cap: float = 20.0
-    # Deliveries below which a mesh link has a deficit, once it is so old
+    # P3: the delivery threshold, and the time in the mesh after which it applies
     deliveries_wanted: float = 1.0
     activation_s: float = 30.0
-    crowd_limit: int = 4  # peers of one host that are no crowd
-    behavior_limit: float = 2.0  # broken rules that are overlooked
-    # What is left of each counter after a heartbeat, and when it counts as 0
+    crowd_limit: int = 4  # peers per host before P6 applies
+    behavior_limit: float = 2.0  # violations tolerated before P7 applies
+    # Decay factor per heartbeat, and the value below which a counter becomes 0
     decay: float = 0.97
     decay_to_zero: float = 0.01
-    # Scores below which no gossip is exchanged, and nothing is heard at all
+    # Scores below which gossip stops, and below which all messages are ignored
     gossip_threshold: float = -10.0
     graylist_threshold: float = -80.0
 

@@ -38,11 +38,11 @@ from p2pkit.protocols.pubsub.messages import PubSubConfig, Subscriptions
 
 
 class PubSub(Protocol):
-    """One node; a subclass says in `spread` whom a message goes to."""
+    """The base class of routers; a subclass chooses the recipients in `spread`."""
 
     codec: ClassVar[MsgpackCodec] = m.FLOODED
     carrier: ClassVar[str] = "stream"
-    topology = None  # it finds the others by itself
+    topology = None  # nodes discover their peers themselves
     Config: ClassVar[type[PubSubConfig]] = PubSubConfig
 
     def __init__(self, ctx: StreamContext, config: PubSubConfig | None = None) -> None:
@@ -61,26 +61,26 @@ class PubSub(Protocol):
             self.hear(sender, message)
 
     def hear(self, sender: Address, message: m.Publish | m.Subscriptions) -> None:
-        """Handle one message of a neighbor."""
+        """Handle one message from a neighbor."""
         if isinstance(message, m.Publish):
             self._on_publish(sender, message)
         else:
             self.topics.on_subscriptions(sender, message)
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
-        """Link to these neighbors; ends with how many there are."""
+        """Connect to these neighbors; resolves to the number connected."""
         return self.dialing.start(contacts)
 
     def maintain(self) -> Operation[int]:
-        """Try to reach the neighbors that are not there; ends with how many are."""
+        """Redial disconnected neighbors; resolves to the number connected."""
         return self.dialing.dial("maintain")
 
     def subscribe(self, topic: str) -> None:
-        """Get what is published on a topic from now on."""
+        """Subscribe to a topic."""
         self.topics.subscribe(topic)
 
     def unsubscribe(self, topic: str) -> None:
-        """Get it no more."""
+        """Unsubscribe from a topic."""
         self.topics.unsubscribe(topic)
 
     def publish(self, topic: str, payload: bytes) -> bytes:
@@ -95,7 +95,7 @@ class PubSub(Protocol):
         return number
 
     def spread(self, number: bytes, message: m.Publish, sender: Address | None) -> None:
-        """Pass a message on; `sender` is None where it begins."""
+        """Forward a message; `sender` is None at the publisher."""
         raise NotImplementedError
 
     def neighbors(self) -> Iterator[Edge]:
@@ -127,13 +127,13 @@ class PubSub(Protocol):
         self.links.stop()
 
     def on_lost(self, peer: Address) -> None:
-        """Hear of a neighbor that is gone."""
+        """Handle the loss of a neighbor; a hook for subclasses."""
 
     def on_invalid(self, sender: Address, message: m.Publish) -> None:
-        """Hear of a message that no honest peer would send."""
+        """Handle an invalid message; a hook for subclasses."""
 
     def on_duplicate(self, sender: Address, number: bytes, message: m.Publish) -> None:
-        """Hear of a message that came before."""
+        """Handle a duplicate message; a hook for subclasses."""
 
     def _on_publish(self, sender: Address, message: m.Publish) -> None:
         if len(message.payload) > self.config.max_payload_bytes:
@@ -159,7 +159,7 @@ class PubSub(Protocol):
 
 
 class Saved(msgspec.Struct, frozen=True):
-    """What a node keeps on disk: its topics, and the neighbors to link to."""
+    """A node's persistent state: its topics and the neighbors to connect to."""
 
     topics: list[str]
     neighbors: list[Address]
@@ -178,7 +178,7 @@ class Topics:
         return (peer for peer, topics in self.of.items() if topic in topics)
 
     def subscribe(self, topic: str) -> None:
-        """Want a topic, and say so to every neighbor."""
+        """Subscribe to a topic, and notify every neighbor."""
         if topic in self.ours:
             return
         if len(self.ours) >= self.limit:
@@ -188,13 +188,13 @@ class Topics:
         self._tell_all(Subscriptions(add=(topic,)))
 
     def unsubscribe(self, topic: str) -> None:
-        """Want it no more, and say so to every neighbor."""
+        """Unsubscribe from a topic, and notify every neighbor."""
         if topic in self.ours:
             del self.ours[topic]
             self._tell_all(Subscriptions(remove=(topic,)))
 
     def on_subscriptions(self, sender: Address, message: Subscriptions) -> None:
-        """Note what a neighbor wants; naming a topic twice changes nothing."""
+        """Update a neighbor's subscriptions; repeating a topic has no effect."""
         topics = self.of.setdefault(sender, {})
         for topic in message.remove:
             topics.pop(topic, None)
@@ -204,13 +204,13 @@ class Topics:
             topics[topic] = None
 
     def on_up(self, peer: Address) -> None:
-        """Tell a new neighbor what we want."""
+        """Send our subscriptions to a new neighbor."""
         self.of[peer] = {}
         if self.ours:
             self.links.send(peer, Subscriptions(add=tuple(self.ours)))
 
     def on_down(self, peer: Address) -> None:
-        """Forget a neighbor that is gone."""
+        """Remove the subscriptions of a disconnected neighbor."""
         self.of.pop(peer, None)
 
     def _tell_all(self, message: Subscriptions) -> None:
@@ -219,10 +219,10 @@ class Topics:
 
 
 class Seen:
-    """The ids of the messages of the last `seconds`, at most `limit` of them.
+    """The seen cache: message ids of the last `seconds`, at most `limit` of them.
 
-    An id lives on for `seconds` after it was first seen, not last: a peer that repeats
-    an old message must not keep it in memory for ever.
+    An id expires `seconds` after it was first seen, not last: a peer that repeats an
+    old message must not keep it in memory forever.
     """
 
     def __init__(self, ctx: Context, seconds: float, limit: int) -> None:
@@ -250,30 +250,30 @@ class Seen:
 
 
 class Dialing:
-    """The neighbors that one node ought to have, and the timer that looks for them."""
+    """A node's configured neighbors, and the timer that redials them."""
 
     def __init__(self, ctx: StreamContext, links: Links, config: PubSubConfig) -> None:
         self.ctx, self.links, self.config = ctx, links, config
         self.contacts: list[Address] = []
         self.remembered: list[Address] = []  # from before a restart
-        self._waiting: dict[Address, None] = {}  # not yet heard of in this round
+        self._waiting: dict[Address, None] = {}  # dials pending in this round
         self._operation: Operation[int] | None = None
         self._timer: Timer | None = None
 
     def start(self, contacts: Sequence[Address]) -> Operation[int]:
-        """Link to these neighbors, and to those from before a restart."""
+        """Connect to these neighbors, and to those saved before a restart."""
         known = dict.fromkeys([*contacts, *self.remembered])
         known.pop(self.ctx.me.address, None)
         self.contacts = list(known)
-        self.links.expect(len(known))  # they are told of us, and dial us as well
+        self.links.expect(len(known))  # they have our address and dial us too
         self._again()
         return self.dial("bootstrap")
 
     def dial(self, verb: str) -> Operation[int]:
-        """Try all that are not there; ends when each has answered, or in time."""
+        """Dial all disconnected contacts; ends when all dials do, or at a timeout."""
         operation: Operation[int] = Operation(verb, began_s=self.ctx.now())
         self._waiting = dict.fromkeys(c for c in self.contacts if c not in self.links)
-        self._end()  # a round that was still under way ends with this one
+        self._end()  # finish the previous round, if it is still in progress
         self._operation = operation
         for peer in list(self._waiting):
             self.links.open(peer)
@@ -284,7 +284,7 @@ class Dialing:
         return operation
 
     def on_news(self, peer: Address) -> None:
-        """Hear that a neighbor is there, or cannot be reached."""
+        """Record that a dial to `peer` has succeeded or failed."""
         if self._waiting.pop(peer, self) is None and not self._waiting:
             self._end()
 

@@ -1,11 +1,11 @@
 """Peer scoring: each node privately rates its neighbors by their behavior.
 
-What it shows: P1 rewards time in the mesh, P2 being first with messages; P3 punishes a
-mesh link that delivers too little, and P3b remembers it after the link was pruned; P4
-punishes invalid messages, P6 many peers at one host, P7 broken rules. Deficits and
-misdeeds count squared: one is an accident, ten are a habit.
-Source: the libp2p specification of gossipsub 1.1, "peer scoring". Left out: P5, which
-an application decides. The weights are in ``messages.py``.
+What it shows: P1 rewards time in the mesh, P2 first message deliveries; P3 penalizes a
+mesh delivery deficit, and P3b keeps that penalty after a prune; P4 penalizes invalid
+messages, P6 IP colocation, P7 protocol violations. Deficits and violations are squared,
+so that one costs little and many cost a lot.
+Source: the libp2p specification of gossipsub 1.1, "peer scoring". Left out: P5, the
+application-specific score. The weights are in ``messages.py``.
 Read next: ``gossipsub.py``.
 """
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class TopicRecord(msgspec.Struct):
-    """What one peer did on one topic."""
+    """The score counters of one peer on one topic."""
 
     grafted_s: float | None = None
     first: float = 0.0
@@ -32,7 +32,7 @@ class TopicRecord(msgspec.Struct):
 
 
 class Scores:
-    """The records of one node's peers; all zero where scoring is off."""
+    """The scores of one node's peers; all zero if scoring is off."""
 
     def __init__(self, node: Gossipsub) -> None:
         self.node, self.weights = node, node.config.weights
@@ -40,7 +40,7 @@ class Scores:
         self._misdeeds: dict[Address, float] = {}
 
     def of(self, peer: Address) -> float:
-        """Return a peer's score: a weighted sum, see the module's first lines."""
+        """Return a peer's score: the weighted sum of the terms P1 to P7."""
         if not self.node.config.scoring:
             return 0.0
         score = sum(self._on_topic(one) for one in self._topics.get(peer, {}).values())
@@ -51,18 +51,18 @@ class Scores:
         return score + self.weights.behavior * max(0.0, misdeeds) ** 2
 
     def grafted(self, peer: Address, topic: str) -> None:
-        """Note that a mesh link begins."""
+        """Record that a peer has joined a topic's mesh."""
         record = self._record(peer, topic)
         record.grafted_s, record.delivered = self.node.ctx.now(), 0.0
 
     def pruned(self, peer: Address, topic: str) -> None:
-        """Note that a mesh link ends, and remember its deficit."""
+        """Record that a peer has left a topic's mesh, keeping its deficit (P3b)."""
         record = self._record(peer, topic)
         record.deficit_past += self._deficit(record) ** 2
         record.grafted_s = None
 
     def delivered(self, peer: Address, topic: str, *, is_first: bool) -> None:
-        """Count a message that a peer brought."""
+        """Count a message that a peer delivered (P2, P3)."""
         record, weights = self._record(peer, topic), self.weights
         if is_first:
             record.first = min(weights.first_cap, record.first + 1)
@@ -70,11 +70,11 @@ class Scores:
             record.delivered = min(weights.mesh_cap, record.delivered + 1)
 
     def invalid(self, peer: Address, topic: str) -> None:
-        """Count a message that no honest peer would bring."""
+        """Count an invalid message (P4)."""
         self._record(peer, topic).invalid += 1
 
     def misbehaved(self, peer: Address) -> None:
-        """Count a broken rule of the protocol."""
+        """Count a protocol violation (P7)."""
         self._misdeeds[peer] = self._misdeeds.get(peer, 0.0) + 1
 
     def heartbeat(self) -> None:
@@ -104,7 +104,7 @@ class Scores:
         )
 
     def _deficit(self, record: TopicRecord) -> float:
-        """Return how many deliveries a mesh link of some age is short of."""
+        """Return a mesh link's delivery deficit; 0 before its activation time."""
         if record.grafted_s is None:
             return 0.0
         age_s = self.node.ctx.now() - record.grafted_s

@@ -12,7 +12,7 @@ from p2pkit.core import Address
 from p2pkit.protocols.rumor.news import RumorConfig, Tell
 
 MAX_WAITING = 1024
-"""Peers whose feedback on one rumor is waited for."""
+"""Maximum peers whose feedback on one rumor is outstanding."""
 
 
 class Hot:
@@ -27,9 +27,9 @@ class Hot:
     def __init__(self, tell: Tell, since: int) -> None:
         self.tell, self.since = tell, since
         self.told = False
-        self.useful = self.useless = 0  # told to who had not known it; to who had
+        self.useful = self.useless = 0  # contacts that needed it; that did not
         self.count = 0  # rounds that count against it
-        self.waiting: dict[Address, int] = {}  # tellings not answered yet
+        self.waiting: dict[Address, int] = {}  # sends awaiting feedback, per peer
 
     def on_told(self, peer: Address) -> None:
         """Note that the rumor was sent to a peer."""
@@ -39,7 +39,7 @@ class Hot:
         self.waiting[peer] = self.waiting.pop(peer, 0) + 1
 
     def on_feedback(self, peer: Address, was_news: bool) -> bool:
-        """Note what a peer answered; return False if it was not asked."""
+        """Record a peer's feedback; return False if it was unsolicited."""
         left = self.waiting.pop(peer, 0) - 1
         if left < 0:
             return False

@@ -28,11 +28,11 @@ from p2pkit.protocols.rumor.news import (
 
 
 class Ask(Message, frozen=True, gc=False):
-    """A question: what is new with you."""
+    """A pull request: asks the receiver for its hot rumors."""
 
 
 class Feedback(Message, frozen=True, gc=False):
-    """Answer to a `Tell`: whether it was news."""
+    """The reply to a `Tell`: whether the rumor was new to the receiver."""
 
     rumor: RumorId
     was_news: bool
@@ -49,7 +49,7 @@ class Rumor(Rounds):
         super().__init__(ctx, config)
         self.memory = Memory(config.memory)
         self.hot: dict[bytes, Hot] = {}
-        self.asks = 0  # answered in this round
+        self.asks = 0  # pull requests answered in this round
 
     def publish(self, body: bytes) -> bytes:
         """Start a rumor and return its id; a known rumor is not restarted."""
@@ -68,7 +68,7 @@ class Rumor(Rounds):
         return {"known": len(self.memory), "hot": list(self.hot)}
 
     def save(self) -> bytes:
-        """Keep the ids of the rumors known."""
+        """Save the ids of the known rumors."""
         return self.memory.save()
 
     def restore(self, saved: bytes) -> None:
@@ -121,13 +121,13 @@ class Rumor(Rounds):
         if was_news:
             self._learn(rumor, message, sender)
         elif self.config.synchronous and (hot := self.hot.get(rumor)):
-            was_news = hot.since == self.round  # it was, when this round began
+            was_news = hot.since == self.round  # unknown when this round began
         if self.config.feedback:
             self.ctx.send(sender, Feedback(rumor, was_news))
 
     def _on_feedback(self, sender: Address, message: Feedback) -> None:
         hot = self.hot.get(message.rumor)
-        # One that is cold by now may still be answered, so that is no offense.
+        # Late feedback on a rumor that has cooled is not a protocol violation.
         if hot is not None and not hot.on_feedback(sender, message.was_news):
             raise RemoteProtocolError("feedback on what it was not told")
 

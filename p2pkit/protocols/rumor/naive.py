@@ -48,7 +48,7 @@ class NaiveGossip(FixedView):
         return {"known": len(self.memory)}
 
     def save(self) -> bytes:
-        """Keep the ids of the rumors known."""
+        """Save the ids of the known rumors."""
         return self.memory.save()
 
     def restore(self, saved: bytes) -> None:

@@ -27,7 +27,7 @@ from p2pkit.protocols.fixed_view import RoundsConfig
 ID_BYTES = 16
 
 MAX_BODY_BYTES = 1000
-"""Longest text: with all around it a telling fits 1200 bytes, and so any path."""
+"""Maximum rumor size: with headers, a `Tell` fits 1200 bytes, and so any path MTU."""
 
 MAX_HOPS = 65_535
 RumorId = Annotated[bytes, Meta(min_length=ID_BYTES, max_length=ID_BYTES)]
@@ -36,14 +36,14 @@ Hops = Annotated[int, Meta(ge=0, le=MAX_HOPS)]
 
 
 class Tell(Message, frozen=True, gc=False):
-    """The news, and how many times it has been passed on."""
+    """A rumor, with the number of times it has been forwarded."""
 
     body: Body
     hops: Hops = 0
 
     @property
     def onward(self) -> Tell:
-        """The same, passed on once more."""
+        """A copy for forwarding, with the hop count incremented."""
         return Tell(self.body, min(self.hops + 1, MAX_HOPS))
 
 
@@ -52,7 +52,7 @@ class Learned(Heard, frozen=True):
 
 
 class Cooled(Event, frozen=True):
-    """A site tells a rumor no more."""
+    """A site stopped spreading a rumor."""
 
     rumor: bytes
 
@@ -103,7 +103,7 @@ class Memory:
         self._ids: Recent[bytes, None] = Recent(limit)
 
     def save(self) -> bytes:
-        """Return all of it, for `restore` after a restart."""
+        """Serialize the ids, for `restore` after a restart."""
         return b"".join(self._ids)
 
     def restore(self, saved: bytes) -> None:
@@ -113,7 +113,7 @@ class Memory:
             self._ids.put(saved[at : at + ID_BYTES], None)
 
     def add(self, rumor: bytes) -> bool:
-        """Remember a rumor; return whether it was news."""
+        """Remember a rumor; return whether it was new."""
         if rumor in self._ids:
             return False
         self._ids.put(rumor, None)
@@ -187,7 +187,7 @@ class NaiveConfig(OddsAliases, frozen=True, kw_only=True):
     probability : float
         Probability with which a node forwards a new rumor to each peer, once.
     memory : int
-        Rumors remembered; beyond, the oldest is forgotten.
+        Maximum rumors remembered; the oldest is evicted.
     """
 
     probability: Annotated[float, Meta(ge=0.0, le=1.0)] = 0.05

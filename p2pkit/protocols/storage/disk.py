@@ -1,4 +1,4 @@
-"""The fragments that one node holds: at most one of each value, and only whole ones."""
+"""A node's fragment store: at most one fragment per value, and only complete ones."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ from p2pkit.protocols.storage.messages import Fragment, StorageConfig, Store
 from p2pkit.protocols.storage.reed_solomon import fragment_bytes
 
 ENTRY_BYTES = 256
-"""What a fragment costs beside its data, so that empty ones fill a disk too."""
+"""Overhead charged per fragment, so that empty fragments also use up capacity."""
 
 MAX_ARRIVING_BYTES = 1 << 27
-"""Of fragments that are not yet whole; beyond it the oldest are given up."""
+"""Maximum total size of partly received fragments; the oldest are evicted."""
 
 
 class Disk:
@@ -31,12 +31,12 @@ class Disk:
             self.used_bytes -= len(old.data) + ENTRY_BYTES
 
     def scrub(self, key: bytes) -> None:
-        """Drop a fragment that has rotted, so that it is missed and made again."""
+        """Drop a fragment if it is corrupt, so that repair regenerates it."""
         if key in self.fragments and not self.fragments[key].is_intact(key):
             self.drop(key)
 
     def write(self, store: Store) -> bool:
-        """Take a slice, be it for the second time; return whether all is well."""
+        """Write a slice (idempotently); return whether it was accepted."""
         key, part, config = store.key, store.part, self.config
         held = self.fragments.get(key)
         if held and (held.index == part.index or held.index != store.replaces):

@@ -1,7 +1,7 @@
 """Holders: find the fragments of one value, fetch enough, place those that are missing.
 
-What it shows: there is no directory. Fragments go to the first nodes that are up on the
-ring from their key on, one each, so walking the ring from there finds them. Put, get
+What it shows: there is no directory. Fragments go to the first live successors of their
+key on the ring, one each, so walking the ring from the key finds them. Put, get
 and repair are all made of the three steps on this page.
 Source: F. Dabek et al., "Designing a DHT for Low Latency and High Throughput", NSDI
 2004 (DHash++).
@@ -23,7 +23,7 @@ from p2pkit.protocols.storage.tasks import Task, together
 
 
 class Holders:
-    """What one node finds out about one value."""
+    """The nodes that hold one value's fragments, as discovered by probing."""
 
     def __init__(self, members: Members, config: m.StorageConfig, key: bytes) -> None:
         self.members, self.key, self.k, self.n = members, key, config.k, config.n
@@ -31,20 +31,20 @@ class Holders:
         self.answers: dict[Address, int | None] = {}  # the index that each holds
 
     def holding(self) -> dict[Address, int]:
-        """Return who holds which fragment, in the order of the ring."""
+        """Return the fragment index of each holder, in ring order."""
         answers = ((peer, self.answers.get(peer)) for peer in self.asked)
         return {peer: index for peer, index in answers if index is not None}
 
     def count(self) -> int:
-        """Return how many different fragments there are; of copies, each counts."""
+        """Return the number of distinct fragments; with k = 1, each replica counts."""
         indices = [index for index in self.answers.values() if index is not None]
         return len(indices if self.k == 1 else set(indices))
 
     def find(self, wanted: int, needed: int) -> Task[None]:
-        """Ask along the ring, in waves, until `wanted` fragments are found.
+        """Probe nodes along the ring, in waves, until `wanted` fragments are found.
 
-        Waves double until there are `needed`. From then on each asks as many as are
-        missing, and one that brings nothing new ends the search.
+        Waves double until `needed` are found. From then on each wave probes one node
+        per missing fragment, and a wave that finds nothing new ends the search.
         """
         size = self.n
         while wave := list(islice(self.unasked, size)):
@@ -62,7 +62,7 @@ class Holders:
         return self.answers.get(peer) is not None
 
     def fetch(self) -> Task[bytes | None]:
-        """Return the value, made of k fragments; our own costs nothing."""
+        """Download k fragments, preferring the local one, and decode the value."""
         left, got = self.holding(), dict[int, m.Fragment]()
 
         def download(peer: Address) -> Task[None]:
@@ -80,7 +80,7 @@ class Holders:
         return rebuild(self.key, list(got.values()), self.k)
 
     def fill(self, value: bytes) -> Task[None]:
-        """Make the fragments that are missing, and place them."""
+        """Encode the missing fragments and upload them."""
         coded = isal.encode(value, self.k, self.n)
         missing = (i for i in range(self.n) if i not in self.answers.values())
         yield from self.place(
@@ -89,7 +89,7 @@ class Holders:
         )
 
     def place(self, fragments: Iterable[m.Fragment]) -> Task[None]:
-        """Give each fragment to a node that has none, or else has a duplicate."""
+        """Upload each fragment to a node that has none, or else has a duplicate."""
         holding = self.holding()
         first = {index: peer for peer, index in reversed(holding.items())}
         empty = [one for one in self.asked if self.answers.get(one, 0) is None]
@@ -131,7 +131,7 @@ class Holders:
 
 
 def rebuild(key: bytes, fragments: Sequence[m.Fragment], k: int) -> bytes | None:
-    """Return the value of a key; None if these fragments do not give it."""
+    """Decode a value from fragments; None if too few or if it does not match `key`."""
     size = fragments[0].size
     pieces = {one.index: one.data for one in fragments if one.size == size}
     if len(pieces) < k:

@@ -2,7 +2,7 @@
 
 Both give the same fragments to the byte, so nodes with and without the library work
 together. ISA-L comes with pyeclib, in the extra ``fast``. Where it is missing, or does
-not have the code, the listing does the work.
+x
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ HEADER_BYTES, CHECKED_BYTES, CHECKSUM_AT = 80, 59, 67
 SIZES = struct.Struct("=IIIQ")
 
 MAX_FRAGMENTS = 32
-"""Of one code, in liberasurecode."""
+"""Maximum fragments per code in liberasurecode."""
 
 STRIPE_BYTES = 8192
-"""Of each fragment at a time. pyeclib copies all that it is given twice, and fresh
-memory for whole fragments would take longer than the arithmetic."""
+"""Bytes of each fragment coded per call. pyeclib copies its input twice, and allocating
+whole fragments would take longer than the arithmetic."""
 
 
 @lru_cache(maxsize=16)
@@ -45,7 +45,7 @@ def driver(k: int, n: int) -> Any:
 
 
 def encode(data: bytes, k: int, n: int) -> list[bytes]:
-    """Return n fragments, each a k-th as long as the data."""
+    """Encode `data` into n fragments, each 1/k of its length."""
     fast = driver(k, n)
     if fast is None:
         return reed_solomon.encode(data, k, n)
@@ -70,7 +70,7 @@ def decode(fragments: Mapping[int, bytes], k: int, size: int) -> bytes:
         step = min(STRIPE_BYTES, length - at)
         coded = [_header(fast, i, step) + fragments[i][at : at + step] for i in indices]
         stripes = memoryview(fast.decode(coded))
-        for piece in reversed(range(k)):  # the last first: `data` gets its size at once
+        for piece in reversed(range(k)):  # last first, so `data` is allocated only once
             data.seek(piece * length + at)
             data.write(stripes[piece * step : (piece + 1) * step])
     data.truncate(size)
