@@ -1,4 +1,4 @@
-"""Which node's code is running, and the calls that would leave the simulation."""
+"""Track which node's code is running, and refuse calls that escape the simulation."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from p2pkit.aio.loop import NodeLoop
 
 
-class SimulationEscape(Exception):  # no OSError: a retry loop must not absorb it
+class SimulationEscape(Exception):  # not an OSError: retry loops must not catch it
     """Code in a node made a call that cannot be simulated; the message names the line.
 
     The node crashes even if its code catches the exception.
@@ -22,7 +22,7 @@ class SimulationEscape(Exception):  # no OSError: a retry loop must not absorb i
 
 
 class Running(threading.local):
-    """The loop whose node runs in this thread; other threads see the real world."""
+    """The loop of the node running in this thread; other threads are not simulated."""
 
     loop: NodeLoop | None = None
 
@@ -33,8 +33,10 @@ TOOLS = frozenset([
     "_frozen_importlib", "_pydevd_bundle", "bdb", "coverage", "importlib", "ipykernel",
     "logging", "pdb", "tempfile",
 ])  # fmt: skip
-"""Packages that run inside a node but serve the developer, such as `print` in Jupyter.
-They may block, and what they draw once per process must not change a node's numbers."""
+"""Developer tools that may run inside a node, such as `print` in Jupyter.
+
+They may block, and their one-time random draws must not affect a node's generator.
+"""
 
 
 def program_loop() -> NodeLoop | None:
@@ -104,7 +106,7 @@ REFUSED = {
         ["_thread.start_new_thread", "_thread.start_joinable_thread"], THREAD
     ),
 }
-"""Python's audit events that would leave the simulation: what each is, and a remedy."""
+"""Audit events that would escape the simulation, with a description and a remedy."""
 
 
 def audit(event: str, _arguments: tuple[Any, ...]) -> None:

@@ -27,16 +27,16 @@ if TYPE_CHECKING:
     from p2pkit.aio.loop import NodeLoop
 
 EPHEMERAL_PORTS = range(32_768, 61_000)
-"""The ports that Linux assigns to a socket that asks for none."""
+"""The ports that Linux assigns to a socket that binds to port 0."""
 
 MAX_PEERS = 4096
 """Maximum number of validated IP addresses that a host remembers."""
 
 FIRST_FD = 1 << 24
-"""Beyond any real descriptor, so a system call on a simulated one fails."""
+"""First simulated descriptor; above any real one, so system calls on it fail."""
 
 SHARED_NET, SHARED_PORT = "127.254.", 6881
-"""Where nodes share 127.0.0.1, the program sees one address of this /16 for each."""
+"""If nodes share 127.0.0.1, the program sees each at its own address in this /16."""
 
 
 class Host:
@@ -87,7 +87,7 @@ class Host:
         return found
 
     def destination(self, address: Any) -> Address:
-        """Return where a packet to `address` goes."""
+        """Resolve and validate the destination address of a packet."""
         ip, port = address[0], address[1]
         if ip in self._peers and type(port) is int and 0 < port <= 0xFFFF:
             return ip, port
@@ -105,7 +105,7 @@ class Host:
         self, host: Any, port: Any, family: int = 0, type: int = 0, proto: int = 0,
         flags: int = 0,
     ) -> list[Any]:  # fmt: skip
-        """Stand in for `socket.getaddrinfo`."""
+        """Simulate `socket.getaddrinfo`."""
         if family not in (socket.AF_UNSPEC, socket.AF_INET):
             raise socket.gaierror(socket.EAI_FAMILY, "a simulated node has only IPv4")
         if flags & socket.AI_NUMERICHOST and host in self.names:
@@ -135,14 +135,14 @@ class Host:
     # Packets
 
     def send(self, ip: str, message: Any) -> None:
-        """Send a packet when the turn ends; no fault affects one to this host."""
+        """Send a packet when the turn ends; loopback packets bypass all faults."""
         if ip == self.ip or ip == LOCALHOST:
             self.loop.call_soon(self._receive, ip, message)
         else:
             self.outbox.append((ip, message))
 
     def flush(self) -> None:
-        """Hand the packets of a turn to the driver."""
+        """Pass the packets of a turn to the driver."""
         if self.blocking:
             line = next(iter(self.blocking.values()))
             self.loop.fail(escape("a blocking socket", USE_ASYNCIO, line))
@@ -152,7 +152,7 @@ class Host:
                 sock.flush()
         if outbox := self.outbox:
             self.outbox = []
-            # By peer, so that the order of a set of peers does not change the run.
+            # Sort by peer, so that iterating a set of peers does not change the run.
             if len(outbox) > 1:
                 outbox.sort(key=_IP)
             for ip, message in outbox:
@@ -182,7 +182,7 @@ class Host:
         return True
 
     def on_unreachable(self, node: Address, message: Datagram | Segment) -> None:
-        """Answer for a dead node, as the kernel does for a process that has ended."""
+        """Respond for a dead node, as the kernel does after a process has exited."""
         ip = self.seen_as(node)[0]
         if isinstance(message, Datagram):
             sock = self.bound.get((socket.SOCK_DGRAM, message.source_port or self.port))
@@ -192,7 +192,7 @@ class Host:
             self._receive(ip, _reset_for(message))
 
     def shut_down(self) -> None:
-        """End every connection, as the kernel does for a process that is killed."""
+        """Close every connection, as the kernel does when a process is killed."""
         self.blocking.clear()
         for sock in list(self.connections.values()):
             sock.hang_up()

@@ -1,7 +1,7 @@
 """A node's event loop: asyncio's own, with the node's clock and simulated sockets.
 
 The loop never waits. The driver calls it when a datagram, a timer or a method call
-arrives, and it runs until nothing is ready. Time stands still during such a *turn*.
+arrives, and it runs until nothing is ready. Time does not advance during such a *turn*.
 """
 
 # Overrides take any arguments, where typeshed ties them to the callback's.
@@ -38,7 +38,7 @@ UPTIME_S = 100_000.0
 """The monotonic clock when a run begins. Programs take 0 to mean "long ago"."""
 
 MAX_ROUNDS, BUSY_S = 100, 0.001
-"""After so many iterations of a loop that stays busy, so much time passes. A task that
+"""After MAX_ROUNDS iterations of a busy loop, time advances by BUSY_S. A task that
 polls with ``sleep(0)`` thus sees timers and messages, as on a real loop."""
 
 MAX_BUSY_TURNS, POLLING_ROUNDS = 200, 4
@@ -46,19 +46,19 @@ MAX_BUSY_TURNS, POLLING_ROUNDS = 200, 4
 hour of polling would take as long to simulate."""
 
 MAX_CLOCK_READS = 1_000_000
-"""Maximum reads of the clock in one turn; more are taken for a busy wait."""
+"""Maximum clock reads in one turn; more are treated as a busy wait."""
 
 MAX_SLEEPS = 10_000
 """Maximum calls of `time.sleep` by one function in an executor."""
 
 MAX_CANCELS = 20
-"""How often the tasks of a dead node are cancelled before they are abandoned."""
+"""Maximum attempts to cancel a dead node's tasks before abandoning them."""
 
 MIN_SWEEP = 256
 """Minimum number of new timers between two removals of the cancelled ones."""
 
 TOLERANCE_S = 1e-9
-"""A timer is due this much early, which absorbs the rounding of its delay."""
+"""A timer may fire this much early, to absorb rounding errors in its delay."""
 
 
 class BackgroundError(Event, frozen=True):
@@ -115,7 +115,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
     """The event loop of one node.
 
     `ctx`: the node's context, used only between turns, since on real sockets the driver
-    reads the same clock that a turn replaces. `expected`: errors that are no bugs.
+    reads the same clock that a turn replaces. `expected`: errors that are not bugs.
     `unretrieved_s`: how long a failed task may wait to be awaited.
     """
 
@@ -134,7 +134,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         self.boot_s: float = ctx.epoch_s - UPTIME_S
         self.tasks: dict[asyncio.Future[Any], None] = {}
         self.woken: dict[SimSocket, None] = {}  # may be readable or writable
-        self.afterwards: deque[Callable[[], object]] = deque()  # when the turn ends
+        self.afterwards: deque[Callable[[], object]] = deque()  # run when the turn ends
         self.scheduled_at = "an unknown line"
         self.is_dead, self._thread = False, threading.get_ident()
         self._held: list[Any] = []  # failed tasks that may still be awaited
@@ -145,11 +145,11 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         self._alarm_s = inf
         self._failure: BaseException | None = None
         self._failed_tasks: list[asyncio.Future[Any]] = []
-        self._slept: list[float] | None = None  # by the function in the executor
+        self._slept: list[float] | None = None  # sleeps of the executor's function
         self.reseed()
 
     def reseed(self) -> None:
-        """Derive the operating system's randomness anew from the node's generator."""
+        """Reseed the simulated OS entropy from the node's generator."""
         self._seed = self.rng.getrandbits(64)
         self.serials = count(self._seed >> 34)
         vars(self).pop("entropy", None)
@@ -162,7 +162,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
     # Turns
 
     def tick(self) -> None:
-        """Read the node's clock; it then stands still until the next turn."""
+        """Update the time from the node's clock; it is fixed until the next turn."""
         if (now_s := UPTIME_S + self._ctx.now()) > self.now_s:
             self.now_s = now_s
 
@@ -175,7 +175,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
             asyncio._leave_task(outer, outer_task)  # type: ignore[arg-type]
         was_collecting = gc.isenabled()
         try:
-            gc.disable()  # no seed decides when finalizers would run, and draw numbers
+            gc.disable()  # finalizers run at unseeded times and may draw random numbers
             events._set_running_loop(self)
             sys.set_asyncgen_hooks(None, self._finalize_generator)
             running.loop, self._clock_reads = self, 0
@@ -190,7 +190,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
                 asyncio._enter_task(outer, outer_task)  # type: ignore[arg-type]
 
     def turn(self) -> None:
-        """Run what is ready, send what it wrote, and raise an error that is a bug."""
+        """Run ready callbacks, send their packets, and raise any unexpected error."""
         if self._ready or self.woken:
             self.enter(self._run)
         host = self.host
@@ -264,7 +264,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         """Unwind a dead node's tasks now, so that no finalizer runs in another node."""
         self.is_dead = True
         with warnings.catch_warnings():
-            warnings.simplefilter("ignore")  # of coroutines that never got to start
+            warnings.simplefilter("ignore")  # about coroutines that never started
             self.enter(self._unwind)
         self._closed = True
 
@@ -292,7 +292,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
             self._failure = error
 
     def _raise(self, error: BaseException) -> NoReturn:
-        # Drivers take the first for an answer, and would not catch the others.
+        # Drivers would treat a P2PError as a result, and not catch the others.
         if isinstance(error, P2PError | SystemExit | asyncio.CancelledError):
             wrapped = RuntimeError(f"unhandled {error!r}")
             raise wrapped.with_traceback(error.__traceback__) from error
@@ -338,7 +338,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         self.expect_retrieval(task)
 
     def expect_retrieval(self, task: Any) -> None:
-        """Note a task, a `gather` or an executor call that has just ended."""
+        """Watch a finished task, `gather` or executor call for an unhandled error."""
         if task._log_traceback:  # it failed, and no code has asked for its result yet
             self._failed_tasks.append(task)
 
@@ -369,7 +369,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
             handler(self, {"message": message, "exception": error, "future": task})
         self._report(error)
 
-    # What asyncio calls
+    # The event loop interface that asyncio calls
 
     def time(self) -> float:
         self._clock_reads += 1
@@ -387,7 +387,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
 
     def call_soon_threadsafe(self, callback: Any, *args: Any, **options: Any) -> Any:
         if running.loop is None and threading.get_ident() != self._thread:
-            self.fail(escape(*THREAD))  # one that was started outside the node
+            self.fail(escape(*THREAD))  # a thread started outside the node
         return self.call_soon(callback, *args, **options)
 
     def call_later(
@@ -402,10 +402,10 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         self, when: float, callback: Any, *args: Any, context: Any = None
     ) -> Any:
         handle = NodeHandle(when, callback, args, context)
-        heappush(self._timers, (when, next(self._order), handle))  # ties in order
+        heappush(self._timers, (when, next(self._order), handle))  # FIFO for ties
         return handle
 
-    get_debug = staticmethod(bool)  # False, and every future asks
+    get_debug = staticmethod(bool)  # a fast False: every future calls it
 
     def create_future(self) -> Any:
         return NodeFuture(loop=self)
@@ -418,7 +418,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         else:
             task = factory(self, coro, **options)
             task.set_name(name)
-        self.tasks[task] = None  # a task that the collector frees would end at any time
+        self.tasks[task] = None  # else the garbage collector could end it at any time
         task.add_done_callback(self._on_task_done)
         return task
 
@@ -457,7 +457,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         self.call_later(sum(slept), finish, *outcome)
 
     def block(self, seconds: float) -> None:
-        """Stand in for `time.sleep`, which only a function in an executor may call."""
+        """Simulate `time.sleep`, which only a function in an executor may call."""
         if self._slept is None:
             refuse("time.sleep", "it blocks the event loop; use await asyncio.sleep")
         if len(self._slept) >= MAX_SLEEPS:
@@ -508,7 +508,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         """Release the transport of a socket that was closed."""
         self._transports.pop(fd, None)
 
-    # What a simulated node lacks
+    # Features that a simulated node does not support
 
     def is_running(self) -> bool:
         return not self.is_dead

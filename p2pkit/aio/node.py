@@ -32,7 +32,7 @@ class AsyncioNode(Protocol):
     Attributes
     ----------
     expected_errors : tuple of type
-        Exceptions that are no bugs; by default network errors and timeouts. From a
+        Exceptions that are not bugs; by default network errors and timeouts. From a
         method they mean an unknown outcome, and in the background they are recorded as
         `BackgroundError`. Any other exception crashes the node.
     unretrieved_s : float
@@ -150,12 +150,13 @@ class AsyncioNode(Protocol):
         """Return the state that survives a restart: by default, the `folder`."""
         if (folder := self._aio.folder) is None:
             return b""
-        files: dict[str, bytes | str | None] = {}  # content, a link's target, a folder
+        files: dict[str, bytes | str | None] = {}  # bytes, link target or folder
         for path in sorted(folder.rglob("*")):
             name = str(path.relative_to(folder))
             if not path.is_symlink():
                 files[name] = None if path.is_dir() else path.read_bytes()
-            elif (target := path.readlink()).is_relative_to(folder):  # which will move
+            # The folder may move
+            elif (target := path.readlink()).is_relative_to(folder):
                 files[name] = os.path.relpath(target, path.parent)
             else:
                 files[name] = str(target)

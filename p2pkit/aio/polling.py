@@ -1,6 +1,6 @@
 """`select.select` and `select.poll` on simulated sockets, as long as they do not wait.
 
-Connection pools ask them whether an idle connection was closed.
+Connection pools use them to check whether an idle connection was closed.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ WAITING = "waiting in select or poll", "use loop.add_reader, or a timeout of 0"
 def select_now(
     loop: NodeLoop, reading: Any, writing: Any, _urgent: Any, timeout: Any = None, /
 ) -> tuple[list[Any], list[Any], list[Any]]:
-    """Stand in for `select.select`."""
+    """Simulate `select.select` with a zero timeout."""
     if timeout != 0:
         refuse(*WAITING)
     return (
@@ -30,7 +30,7 @@ def select_now(
 
 
 class Poll:
-    """Stands in for the object that `select.poll` returns."""
+    """A replacement for the object that `select.poll` returns."""
 
     def __init__(self, loop: NodeLoop) -> None:
         self._loop, self._masks = loop, dict[Any, int]()

@@ -53,12 +53,12 @@ class Process:
 
     def make_folder(self) -> Path:
         """Create the node's directory."""
-        parent = os.environ.get(CLUSTER_FOLDER)  # a host ends without cleaning up
+        parent = os.environ.get(CLUSTER_FOLDER)  # hosts exit without cleaning up
         self.folder = Path(tempfile.mkdtemp(prefix="p2pkit-node-", dir=parent))
         return self.folder
 
     def dispose(self) -> None:
-        """Release what a dead node holds."""
+        """Release a dead node's tasks and folder."""
         self.loop.dispose()
         if self.folder is not None:
             shutil.rmtree(self.folder)
@@ -89,7 +89,7 @@ class Process:
             try:
                 await self._adapter.start(peers)
             except (Exception, asyncio.CancelledError) as error:  # noqa: BLE001
-                loop.fail(error)  # as a process that exits at startup
+                loop.fail(error)  # like a process that exits at startup
             else:
                 timer.cancel()
                 self._is_started = True
@@ -103,7 +103,7 @@ class Process:
         return operation
 
     def on_unreachable(self, to: Address, message: Any) -> None:
-        """Tell the sender of a packet that its peer is down, unless it is paused."""
+        """Notify a packet's sender that its peer is down, unless it is paused."""
 
         def answer() -> None:
             self.loop.tick()
@@ -134,7 +134,7 @@ class Process:
         return operation
 
     def _before_start(self, name: str) -> Any:
-        """Answer for an adapter whose attributes may not exist yet."""
+        """Handle a call before `start` returns, when attributes may be missing."""
         answers = {"neighbors": (), "inspect": {}, "save": self._restored}
         if name in answers:
             return answers[name]

@@ -44,12 +44,12 @@ def require_port(port: Any) -> int:
 
 
 class SimSocket(socket.socket):
-    """What datagram and stream sockets share. No descriptor of the system is opened."""
+    """Base class of the datagram and stream sockets; opens no real descriptor."""
 
     family: Any = socket.AF_INET
     type: Any
     proto: Any
-    _closed = False  # which the base class reads; closing twice does nothing
+    _closed = False  # read by the base class; closing twice does nothing
 
     def __init__(
         self, family: int = -1, type: int = -1, proto: int = -1, fileno: Any = None
@@ -105,7 +105,7 @@ class SimSocket(socket.socket):
             self.host.loop.woken[self] = None
 
     def check(self, *, keeps_error: bool = False) -> None:
-        """Raise what keeps this socket from sending or receiving."""
+        """Raise any error that prevents this socket from sending or receiving."""
         if self._timeout_s != 0:
             refuse("a blocking socket", USE_ASYNCIO)
         if self._fd not in self.host.sockets:

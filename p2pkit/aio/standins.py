@@ -1,6 +1,6 @@
 """Stand-ins for clocks, randomness, name lookups, sockets and blocking calls.
 
-They are installed when a process creates its first `AsyncioNode`, and stay. Each calls
+They are installed when a process creates its first `AsyncioNode`, for good. Each calls
 the original, except while a node's code is running in the calling thread.
 """
 
@@ -44,10 +44,10 @@ if TYPE_CHECKING:
     from p2pkit.aio.loop import NodeLoop
 
 MAX_ENDED_READS = 1000
-"""Maximum reads of a stream that has ended, while no time passes."""
+"""Maximum reads of a stream at EOF while the clock does not advance."""
 
 Fake = Callable[..., Any]
-"""Takes the running node's loop, and then the arguments of the original."""
+"""A fake function: takes the running node's loop, then the original's arguments."""
 
 
 class StandIn:
@@ -58,7 +58,7 @@ class StandIn:
     def __init__(self, real: Callable[..., Any], fake: Fake) -> None:
         self.__wrapped__, self._fake = real, fake
         self.__name__ = self.__qualname__ = real.__name__
-        self.__module__ = real.__module__ or "random"  # whose methods name none
+        self.__module__ = real.__module__ or "random"  # random's methods have none
         self.__doc__ = real.__doc__
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
@@ -76,7 +76,7 @@ class StandIn:
 
 
 class ProgramStandIn(StandIn):
-    """A stand-in that leaves the original to imports, logging and debuggers."""
+    """A stand-in that uses the original for imports, logging and debuggers."""
 
     __slots__ = ()
 
@@ -230,7 +230,7 @@ def _rebind(stand_ins: list[StandIn]) -> None:
         for one in stand_ins
         for cell in getattr(one._fake, "__closure__", None) or ()
     }
-    was_frozen = gc.get_freeze_count()  # which hides objects from the search
+    was_frozen = gc.get_freeze_count()  # frozen objects are hidden from the search
     gc.unfreeze()
     bound = [  # each `datetime.now` that a program has stored is a separate object
         one
@@ -243,7 +243,7 @@ def _rebind(stand_ins: list[StandIn]) -> None:
     if was_frozen:
         gc.freeze()
     for holder in outer:
-        if isinstance(holder, type):  # its dictionary has a cache, so not directly
+        if isinstance(holder, type):  # use setattr: a type caches its attributes
             for name, value in list(vars(holder).items()):
                 if id(value) in new:
                     binds = isinstance(value, FunctionType)
@@ -294,9 +294,9 @@ def _patch_datetime() -> None:
 
 
 def stable_hash(self: Any) -> int:
-    """Hash by order of first use instead of address, so that sets iterate alike."""
+    """Hash by order of first use, not address, so set order is deterministic."""
     found: int
-    try:  # past a subclass's `__getattr__` and `__setattr__`
+    try:  # bypass a subclass's `__getattr__` and `__setattr__`
         found = object.__getattribute__(self, "_stable_hash")
     except AttributeError:
         loop = running.loop
@@ -319,7 +319,7 @@ def _limit_reads(reader: Any) -> None:
             if reads > MAX_ENDED_READS:
                 remedy = "it blocks the event loop; leave it on b'' or on an error"
                 loop.fail(escape("a loop that reads an ended stream", remedy))
-                raise asyncio.CancelledError  # which `except Exception` lets through
+                raise asyncio.CancelledError  # not caught by `except Exception`
         return real(reader, *args, **kwargs)
 
     for name in ("read", "readexactly", "readuntil"):
@@ -364,7 +364,7 @@ def _patch_classes() -> None:
         real_check(self)
 
     def finalize(self: Any) -> None:
-        # When the collector runs depends on the process's past, not on the seed.
+        # Collector timing depends on the process's history, not on the seed.
         loop = getattr(self, "_loop", None)
         if real_del and (loop is running.loop or not hasattr(loop, "serials")):
             real_del(self)
@@ -388,7 +388,7 @@ def _patch_classes() -> None:
         (random.Random, "seed", seed),
         refusing(threading.Condition, "wait", *_WAITING),
         refusing(threading.Thread, "start", *THREAD),  # before it is registered
-        refusing(ThreadPoolExecutor, "submit", *THREAD),  # it may have an idle one
+        refusing(ThreadPoolExecutor, "submit", *THREAD),  # it may reuse a thread
         refusing(vars(selectors)["_BaseSelectorImpl"], "__init__", *_SELECTOR),
         (asyncio.BaseEventLoop, "_check_closed", check_loop),
         (asyncio.StreamWriter, "__del__", finalize),

@@ -1,7 +1,7 @@
 """A simulated TCP socket: a reliable byte stream over a node's datagrams.
 
-Faults act on its segments, so a program sees what it would see of real TCP: loss and
-partitions stall a stream, which resumes or times out. It follows RFC 9293 without
+Faults act on its segments, so a program sees the same effects as with real TCP: loss
+and partitions stall a stream, which resumes or times out. It follows RFC 9293 without
 congestion control. A receiver acknowledges only what its program has read, so a
 retransmission doubles as the probe of a closed window.
 """
@@ -48,7 +48,7 @@ class TcpSocket(SimSocket):
     _is_recovering = False
     _round_trip_s: float | None = None
     _timed: tuple[int, float] | None = (
-        None  # the ack that ends a measurement, its start
+        None  # RTT sample: the ack that ends it, and its start time
     )
     _deadline_s = inf  # of the next retransmission
     # Receiving: reported in an ack <= read by the program <= received in order
@@ -87,7 +87,7 @@ class TcpSocket(SimSocket):
         raise os_error(errno.EINPROGRESS)
 
     def on_syn(self, ip: str, syn: Syn) -> None:
-        """Answer a request to this listener."""
+        """Handle a connection request to this listener."""
         if (known := self._opening.get((ip, syn.source_id))) is not None:
             known._send(SynAck)
         elif len(self._opening) + len(self._accepted) < MAX_BACKLOG:
@@ -262,7 +262,7 @@ class TcpSocket(SimSocket):
         )
 
     def _measure(self) -> None:
-        """Take note of progress, and update the round-trip time (RFC 6298)."""
+        """Reset the retry count and update the round-trip time (RFC 6298)."""
         self._retries, self._is_recovering = 0, False
         if self._timed is not None and self._acked >= self._timed[0]:
             sample_s, old_s = self.host.loop.now_s - self._timed[1], self._round_trip_s
@@ -285,7 +285,7 @@ class TcpSocket(SimSocket):
         self._arm(self._deadline_s)
 
     def _arm(self, due_s: float) -> None:
-        """Set the one timer, unless it is due sooner; most deadlines are moved."""
+        """Set the socket's timer unless it is due sooner; most deadlines move later."""
         if due_s < self._timer_s:
             if self._timer is not None:
                 self._timer.cancel()

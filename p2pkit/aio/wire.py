@@ -34,7 +34,7 @@ class Datagram(msgspec.Struct, gc=False):
 class Segment(msgspec.Struct, gc=False):
     """A TCP segment. `seq` and `ack` count bytes from 0, and `fin` counts as one.
 
-    Each end has a random id, which does the work of TCP's initial sequence number: a
+    Each end has a random id, which plays the role of TCP's initial sequence number: a
     segment of an earlier connection between the same ports matches no socket.
     """
 

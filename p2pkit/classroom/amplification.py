@@ -1,8 +1,8 @@
-"""Amplification: how many bytes a victim gets for each that a forger sends.
+"""Amplification: the bytes that a victim receives per byte of spoofed query.
 
-One prober asks one node one thing at a time, from an address that the node has never
-heard of, and lets some time pass; the difference in its counters is the measure. Pings
-that a query provokes count too, for a victim gets them as well.
+A prober sends one query at a time to one node, from an address that is new to the node,
+and waits; the change in its counters is the measurement. Pings that a query triggers
+count too, because a victim would also receive them.
 """
 
 from __future__ import annotations
@@ -28,16 +28,15 @@ from p2pkit.protocols.kademlia import messages as m
 from p2pkit.protocols.swim import messages as swim
 
 SETTLE_S = 1.3
-"""Seconds a probe has for all that it brings: a ping is sent again after half a second.
-"""
+"""Seconds to wait for all responses to a probe; a ping is resent after 0.5 s."""
 
 ON_STREAMS = "PushPull"
-"""What members send on streams alone: nobody can open one in another's name."""
+"""The message type that is sent only on streams, which cannot be spoofed."""
 
 QUIET: dict[str, Any] = {"progress": "none", "processes": 2}
 
 NODES, PEERS, SAMPLES, ITEM_BYTES = 56, 50, 20, 900
-"""What is there to be sent: nodes, peers of a torrent, torrents, and a long value."""
+"""Setup sizes: nodes, peers of a torrent, torrents, and the bytes of a long value."""
 
 RESTRAINED: dict[str, Any] = {"max_reply_factor": 1.0, "check_sends": 1}
 """Kademlia settings that keep the amplification factor of reflection at most 1."""
@@ -45,7 +44,7 @@ RESTRAINED: dict[str, Any] = {"max_reply_factor": 1.0, "check_sends": 1}
 
 @dataclass(frozen=True)
 class Lever:
-    """One kind of query, and what it brings: datagrams each way, and their payloads."""
+    """The amplification of one query type: datagrams and payload bytes each way."""
 
     protocol: str
     query: str
@@ -56,31 +55,31 @@ class Lever:
 
     @property
     def payload_factor(self) -> float:
-        """Payload received for each byte of payload sent."""
+        """Payload bytes received per payload byte sent."""
         return self.received_bytes / self.sent_bytes
 
     @property
     def ip_factor(self) -> float:
-        """The same for whole packets: what a line carries, and what a flood is."""
+        """Bytes received per byte sent, including headers, as a link carries them."""
         received = self.received_bytes + HEADER_BYTES * self.received
         return received / (self.sent_bytes + HEADER_BYTES * self.sent)
 
 
 Probe = tuple[str, int, Callable[[int], Any]]
-"""What it is called, which node is asked, and the message for a made-up id."""
+"""A probe's name, the node to query, and a function from a fake id to the message."""
 
 
 def kademlia_levers(seed: int, carrier: str = "virtual", **options: Any) -> list[Lever]:
-    """Return the lever of each query of the Mainline DHT.
+    """Measure the amplification of each Mainline DHT query.
 
     Parameters
     ----------
     seed : int
-        Starts every generator.
+        The random seed.
     carrier : {"virtual", "real"}
         As for a `Cluster`.
     **options
-        More of them, and settings of Kademlia, such as `RESTRAINED`.
+        Other `Cluster` options and Kademlia settings, such as `RESTRAINED`.
     """
     options = QUIET | options
     with Cluster(Kademlia, NODES, seed=seed, carrier=carrier, **options) as cluster:
@@ -89,10 +88,10 @@ def kademlia_levers(seed: int, carrier: str = "virtual", **options: Any) -> list
 
 
 def other_levers(seed: int, carrier: str = "virtual", **options: Any) -> list[Lever]:
-    """Return the levers of what SWIM and Gnutella answer to strangers by datagram."""
+    """Measure the amplification of SWIM's and Gnutella's replies to unknown peers."""
     options, found = QUIET | options, list[Lever]()
     with Cluster(Swim, 5, seed=seed, carrier=carrier, **options) as cluster:
-        name = f"{cluster[1].id:040x}"  # as one is called that was given no name
+        name = f"{cluster[1].id:040x}"  # the default name of a node
         probe: Probe = "Ping", 1, lambda _: swim.Ping(1, name)
         found += levers(cluster, "SWIM", SwimProber, [probe])
     with Cluster(Gnutella, 5, seed=seed, carrier=carrier, **options) as cluster:
@@ -105,9 +104,9 @@ def other_levers(seed: int, carrier: str = "virtual", **options: Any) -> list[Le
 def levers(
     cluster: Cluster, protocol: str, prober_class: type[Any], probes: list[Probe]
 ) -> Iterator[Lever]:
-    """Probe one node after the other; yield what each probe brought.
+    """Send the probes one at a time, and yield the amplification of each.
 
-    Each goes from an address of its own, for a node remembers who has proved itself.
+    Each comes from a new address, because a node remembers verified addresses.
     """
     rng = seeded(cluster.seed, "probes")
     probers = cluster.add_attackers(prober_class, len(probes))

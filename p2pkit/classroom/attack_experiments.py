@@ -1,8 +1,8 @@
-"""Experiments with attackers: one key, before, during and after its siege.
+"""Eclipse attack experiments: one key before, during and after the attack.
 
-A value is put, and read; then attackers come, and stay until every copy from before has
-expired; then they leave. What a siege is stands in `besiege`, which a notebook shows
-with ``listing("p2pkit.classroom.attack_experiments", "besiege")``.
+A value is stored and read. Attackers then join, stay until every earlier copy has
+expired, and leave. The experiment is `besiege`, which a notebook shows with
+``listing("p2pkit.classroom.attack_experiments", "besiege")``.
 """
 
 from __future__ import annotations
@@ -27,33 +27,33 @@ if TYPE_CHECKING:
 BEFORE, DURING, AFTER = "before", "during", "after"
 
 DEFENSES: dict[str, Any] = {"bep42": "enforce", "max_per_net": 1, "paths": 3}
-"""Settings of Kademlia that stand against Sybils and Eclipses, all switched on."""
+"""Kademlia settings that enable all defenses against Sybil and eclipse attacks."""
 
 LOOKUPS = 4
-"""Lookups behind each value of contamination, from as many nodes."""
+"""Number of lookups per contamination measurement, each from a different node."""
 
 PUBLISHER = 0
-"""Place of the node that puts the value, and again while it runs."""
+"""Index of the node that stores the value and periodically republishes it."""
 
 
 @dataclass(frozen=True)
 class Siege:
     """The target, attackers and measurement settings of an attack on one key."""
 
-    # Honest nodes; identities of the attacker, and the /24s that these are in
+    # Numbers of honest nodes, attacker identities, and /24 subnets that these use
     nodes: int = 64
     attackers: int = 32
     machines: int = 1
-    # What is put; its hash is the chosen key
+    # The value to store; its hash is the target key
     value: bytes = b"a page that somebody does not want to be read"
-    reads: int = 40  # reads behind each sample, each by an honest node drawn at random
-    # How often is looked in each phase; the last look of a phase comes when all that
-    # was stored in the one before has expired
+    reads: int = 40  # reads per sample, each by a random honest node
+    # Samples per phase; the last is taken after everything stored in the previous phase
+    # has expired
     samples: int = 1
-    # How long a copy is kept. Two hours in the Mainline DHT; shorter here, for it only
-    # stretches time. The publisher puts the value again at half of that.
+    # Lifetime of a stored copy. Two hours in the Mainline DHT; shorter here, as it only
+    # scales time. The publisher republishes after half of it.
     expire_s: float = 60.0
-    loss: float = 0.0  # odds, 0 to 1, that a datagram is lost
+    loss: float = 0.0  # probability, 0 to 1, that a datagram is lost
     # As for a `Cluster`
     carrier: str = "virtual"
     processes: int = 4
@@ -62,14 +62,14 @@ class Siege:
 
 @dataclass(frozen=True)
 class Sample:
-    """One look at a besieged key."""
+    """One measurement of the key under attack."""
 
     phase: str  # ``before``, ``during`` or ``after``
-    at_s: float  # when, in seconds of the run
-    success: float  # share of the reads that brought the value
+    at_s: float  # seconds since the run began
+    success: float  # share of the reads that returned the value
     contamination: float  # share of attackers among the k nearest that are found
-    asked: float  # peers asked for a read, on average
-    # By all honest nodes for each read: questions, answers and upkeep meanwhile.
+    asked: float  # mean number of peers queried per read
+    # Messages from all honest nodes per read: queries, replies and maintenance.
     sent: float
     spent: int  # messages that all attackers have sent so far
 
@@ -94,7 +94,7 @@ def besiege(seed: int, siege: Siege, **settings: Any) -> Iterator[Sample]:
 
 
 def phases(seed: int, siege: Siege, **settings: Any) -> dict[str, Sample]:
-    """Return the last sample of each phase of a siege."""
+    """Return the last sample of each phase of an attack."""
     return {one.phase: one for one in besiege(seed, siege, **settings)}
 
 
@@ -105,9 +105,9 @@ def sieges(
     siege: Siege | None = None,
     **settings: Any,
 ) -> pd.DataFrame:
-    """Repeat a siege for every value of a field of `Siege`, or setting of Kademlia.
+    """Repeat the attack for each value of a `Siege` field or a Kademlia setting.
 
-    There is one network for every seed, and a row for every `Sample`.
+    Each seed builds one network, and each `Sample` becomes one row.
     """
     begun, seeds, rows = siege or Siege(), list(seeds), []
     for value in values:
@@ -140,7 +140,7 @@ def _network(seed: int, siege: Siege, settings: dict[str, Any]) -> Cluster:
 
 
 def _look(cluster: Cluster, siege: Siege, key: int, phase: str) -> Iterator[Sample]:
-    """Look at a key again and again, until what was stored before has expired."""
+    """Sample a key repeatedly until all earlier copies have expired."""
     began_s, whole_s = cluster.now(), 1.1 * siege.expire_s
     rng = seeded(cluster.seed, phase)
     for number in range(1, siege.samples + 1):
@@ -155,7 +155,7 @@ def _look(cluster: Cluster, siege: Siege, key: int, phase: str) -> Iterator[Samp
 def _read(
     cluster: Cluster, siege: Siege, key: int, rng: Any
 ) -> tuple[float, float, float]:
-    """Return the share of reads that bring the value, and what each of them costs."""
+    """Return the success rate of reads, and peers queried and messages per read."""
     readers = rng.choices(range(PUBLISHER + 1, siege.nodes), k=siege.reads)
     calls = [(reader, "get", (key,)) for reader in readers]
     before = _sent_by_honest(cluster)
@@ -178,8 +178,8 @@ def _sent_by_honest(cluster: Cluster) -> int:
 def contamination(cluster: Cluster, key: int, rng: Any) -> float:
     """Return the share of attackers among the k nearest that honest nodes find.
 
-    `cluster`: Kademlia nodes, with attackers or without. `key`: the key that is looked
-    up. `rng`: draws who looks.
+    `cluster`: Kademlia nodes, with or without attackers. `key`: the key to look up.
+    `rng`: chooses the nodes that perform the lookups.
     """
     bad = {one.id for one in cluster.attackers}
     lookers = rng.sample(_alive(cluster.honest), LOOKUPS)
@@ -194,14 +194,14 @@ def _alive(nodes: Iterable[Any]) -> list[Any]:
 def liars(
     seed: int, share: float, nodes: int = 96, lookups: int = 40, **settings: Any
 ) -> float:
-    """Return how often a lookup finds the nearest honest node among liars.
+    """Return how often a lookup finds the nearest honest node despite lying nodes.
 
-    These attackers are anywhere, not beside the key, and lie about every key: they are
-    bad nodes on the way.
+    These attackers have random ids, not ids near the key, and lie about every key: they
+    disrupt the lookup path.
 
-    `seed`: starts every generator. `share`: attackers among all nodes, from 0 to less
-    than 1. `nodes`, `lookups`: honest nodes; lookups of random keys, each by one of
-    them. `**settings`: settings of Kademlia, such as ``paths=3``.
+    `seed`: the random seed. `share`: fraction of all nodes that attack, in [0, 1).
+    `nodes`: number of honest nodes. `lookups`: number of lookups of random keys, each
+    by an honest node. `**settings`: Kademlia settings, such as ``paths=3``.
     """
     with _network(seed, Siege(nodes=nodes), settings) as cluster:
         cluster.advance(SETTLE_S)

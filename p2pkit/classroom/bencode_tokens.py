@@ -1,10 +1,11 @@
-"""Bencode by eye: where each string, number, list and dictionary begins and ends.
+"""A bencode tokenizer: where each string, number, list and dictionary starts and ends.
 
-What it shows: the notation needs no library, only patience. A string is its length, a
-colon and as many bytes; a number stands between ``i`` and ``e``; ``l`` begins a list
-and ``d`` a dictionary, and ``e`` ends either.
-Source: BEP 3, "bencoding". The kit itself reads with `core.bencode`, which is strict;
-this reads as a person does, and only notices what it cannot read at all.
+What it shows: the format can be read by hand. A string is its length, a colon and that
+many bytes; a number is enclosed by ``i`` and ``e``; ``l`` begins a list and ``d`` a
+dictionary, and ``e`` ends either.
+
+Source: BEP 3, "bencoding". p2pkit itself parses with `core.bencode`, which is strict;
+this tokenizer is lenient, and rejects only what it cannot read at all.
 """
 
 from __future__ import annotations
@@ -15,16 +16,16 @@ from typing import NamedTuple
 from p2pkit.core import LabError
 
 SHOWN = 16
-"""Letters of a token that fit into the column."""
+"""Width in characters of the column that shows a token."""
 
 
 class Token(NamedTuple):
-    """The smallest part of a bencoded value that means something."""
+    """The smallest meaningful unit of a bencoded value."""
 
-    at: int  # where it begins
+    at: int  # byte offset
     raw: bytes
-    depth: int  # how many lists and dictionaries it stands in
-    means: str  # what it is, in a few words
+    depth: int  # number of enclosing lists and dictionaries
+    means: str  # a short description
 
 
 def bencode_tokens(data: bytes) -> Iterator[Token]:
@@ -67,11 +68,11 @@ def bencode_tokens(data: bytes) -> Iterator[Token]:
             at += len(raw)
             is_key = not names
             continue
-        is_key = True  # what has just ended was a value
+        is_key = True  # the container that just ended was a value
 
 
 def bencode_outline(data: bytes) -> str:
-    """Return a line for each token: where it is, what can be read of it, what it means.
+    """Format one line per token: its offset, its readable text, and its meaning.
 
     Examples
     --------
@@ -94,7 +95,7 @@ def _readable(raw: bytes) -> str:
 
 
 def _scalar(data: bytes, at: int) -> tuple[bytes, str]:
-    """Return the string or number that begins at a place, and what it says."""
+    """Return the raw string or number at offset `at`, and its description."""
     try:
         if data[at : at + 1] == b"i":
             end = data.index(b"e", at)

@@ -1,7 +1,7 @@
-"""Experiments with broadcasts: what a message costs, and what survives a catastrophe.
+"""Broadcast experiments: the cost of a message, and resilience to mass failure.
 
 Each function is one run in virtual time with any parameters, and returns a row or rows
-for a table; `repeat` gives a row a seed. Show one in a notebook with
+for a table; `repeat` gives one row per seed. Show one in a notebook with
 ``listing("p2pkit.classroom.broadcast_experiments", "mass_failure")``.
 """
 
@@ -25,19 +25,19 @@ if TYPE_CHECKING:
     import pandas as pd
 
 SETTLE_S = 50.0
-"""Virtual seconds after the last join: five shuffles of everybody."""
+"""Virtual seconds to wait after the last join: five shuffles per node."""
 
 WARM_UP = 4
-"""Messages before the one that is measured: a tree has then found its links."""
+"""Warm-up messages before the measured one, so that a tree has converged."""
 
 SUBSCRIBE_S = 5.0
-"""Virtual seconds after subscriptions: five heartbeats of a mesh."""
+"""Virtual seconds to wait after subscribing: five mesh heartbeats."""
 
 PAYLOADS = ("Flooded", "Gossip", "Publish", "Tell")
-"""Classes of the messages that carry what is being told."""
+"""Message classes that carry the broadcast payload."""
 
 ABOUT = (*PAYLOADS, "IHave", "IWant", "Graft", "Prune", "Leave", "Feedback")
-"""Classes of all messages that are about it; others keep up links and views."""
+"""All message classes that belong to a broadcast; others maintain the overlay."""
 
 HOW = {
     "direct": ("direct", "publish", "news"),
@@ -47,8 +47,8 @@ HOW = {
     "mesh": ("gossipsub", "publish", "news"),
     "rumor": ("rumor", "publish"),
 }
-"""Ways to tell everybody, in the order in which a lecture meets them: the protocol, its
-verb, and the topic if there is one to subscribe to."""
+"""Broadcast methods, in lecture order: the protocol, the method to call, and the topic
+to subscribe to, if any."""
 
 WAYS = tuple(HOW)
 
@@ -56,7 +56,7 @@ WAYS = tuple(HOW)
 def repeat(
     run: Callable[..., dict[str, Any]], seeds: Iterable[int], **conditions: Any
 ) -> pd.DataFrame:
-    """Return a table with a row a seed of one experiment."""
+    """Run an experiment for each seed; return a table with one row per seed."""
     rows = each(partial(run, **conditions), (seeds := list(seeds)))
     return data_frame(
         {"seed": seed, **row} for seed, row in zip(seeds, rows, strict=True)
@@ -70,7 +70,7 @@ def overlay(
     settle_s: float = SETTLE_S,
     **settings: Any,
 ) -> Cluster:
-    """Return a membership in virtual time, joined and at rest."""
+    """Return a virtual cluster of a membership protocol, joined and settled."""
     cluster = at_rest(PROTOCOLS[protocol], nodes, seed, timeout_s=600.0, **settings)
     cluster.advance(settle_s)
     return cluster
@@ -87,7 +87,7 @@ def shape(
 
 
 def ideal_path(seed: int, nodes: int, degree: int, sources: int = 100) -> float:
-    """Return the mean path of a random graph where all have `degree` links."""
+    """Return the mean path length of a random `degree`-regular graph."""
     links = topologies.regular(nodes, degree, seed)
     graph = nx.Graph((str(a), str(b)) for a, b in links)
     return views.path_length(graph, sources)
@@ -107,15 +107,15 @@ def mass_failure(
     Parameters
     ----------
     seed : int
-        Starts every generator.
+        The random seed.
     share : float
-        How many die, 0 to 1.
+        Fraction of the nodes to kill, 0 to 1.
     nodes : int
-        How many there are before.
+        Number of nodes before the failure.
     repair : bool
         Whether the survivors replace lost neighbors.
     wait_s : float
-        Virtual seconds that they have for it; less than a shuffle is one pass.
+        Virtual seconds for the repair; under one shuffle period allows one pass.
     broadcasts : int
         Survivors that broadcast, one after the other.
     **settings
@@ -125,8 +125,8 @@ def mass_failure(
     -------
     dict
         `share` and `repair` as given; `reached`, the mean share of the survivors that
-        got a broadcast of a random one, and `largest`, the share that still hang
-        together: what a broadcast from among them reaches.
+        received a random survivor's broadcast, and `largest`, the share in the largest
+        connected component.
     """
     rng = seeded(seed, "experiment")
     with overlay(seed, nodes, **settings) as cluster:
@@ -148,9 +148,9 @@ def mass_failure(
 def tree_growth(
     seed: int, nodes: int = 500, broadcasts: int = 8, same: bool = True, **settings: Any
 ) -> list[dict[str, Any]]:
-    """Broadcast again and again; return what each cost while the flood becomes a tree.
+    """Return the cost of successive broadcasts as flooding converges to a tree.
 
-    `same`: whether one node sends all; else each is sent by a random one.
+    `same`: whether one node sends them all; otherwise each has a random sender.
     """
     rng = seeded(seed, "experiment")
     with overlay(seed, nodes, "plumtree", **settings) as cluster:
@@ -219,7 +219,7 @@ def _tell(seed: int, way: str, nodes: int, some: int, size: int) -> dict[str, An
             for place in range(some if way == "multicast" else nodes):
                 cluster[place].subscribe(*topic)
             cluster.advance(SUBSCRIBE_S)
-        if way != "rumor":  # a rumor leaves nothing behind for the next
+        if way != "rumor":  # a rumor leaves no state that helps the next one
             for _ in range(WARM_UP):
                 cluster.call(0, verb, (*topic, bytes(size)))
                 cluster.advance(2.0)

@@ -554,7 +554,7 @@ def _listed(kinds: Iterable[type]) -> str:
 
 
 class Endless(BaseException):
-    """Is raised in a call that takes too long; no ``except Exception`` catches it."""
+    """Raised in a call that times out; ``except Exception`` does not catch it."""
 
 
 PATIENCE = 4

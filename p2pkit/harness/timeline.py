@@ -95,7 +95,7 @@ class Timeline:
         self.latency_s = played.case.usual_s or median(took_s or [0.0])
 
     def _window(self) -> tuple[float, float]:
-        """Return a span that ends at the violation, and is not too long to show."""
+        """Return a window that ends at the violation and is short enough to show."""
         played, last_s = self.played, self.broke_s
         calls_s = sorted(one.began_s for one in played.history)
         if last_s == inf and self.calls:

@@ -1,6 +1,6 @@
-"""Verdicts: what a check found, property by property, with its evidence.
+"""Verdicts: the result of a check, property by property, with its evidence.
 
-A verdict is data: a notebook draws it, a grader writes it into its journal.
+A verdict is data: a notebook displays it, and a grader writes it to its journal.
 """
 
 from __future__ import annotations
@@ -16,20 +16,20 @@ from p2pkit.harness.subject import StudentError
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """One property, and how far it holds.
+    """One property, and the degree to which it holds.
 
     Parameters
     ----------
     claim : str
         The property, as a statement that is true of a correct solution.
     share : float
-        How far it holds, 0 to 1.
+        The degree to which it holds, 0 to 1.
     expected, measured : str
-        What a right solution shows, and what this one showed.
+        The result of a correct solution, and the result of this one.
     hint : str
-        What to try next; empty where it holds.
+        What to try next; empty if the property holds.
     weight : float
-        Its part among the findings of a check.
+        Its relative weight among the findings of a check.
     """
 
     claim: str
@@ -41,7 +41,7 @@ class Finding(msgspec.Struct, frozen=True):
 
     @property
     def holds(self) -> bool:
-        """Whether it holds in full."""
+        """Whether the property fully holds."""
         return self.share >= 1.0
 
 
@@ -53,11 +53,11 @@ class Overlay(msgspec.Struct, frozen=True, tag=True):
     title : str
         What the picture shows.
     nodes : dict of str to str
-        The group of each node, by name; a group is a word in the legend.
+        The group of each node, by name; a group is a label in the legend.
     links : tuple of (str, str)
-        Who is linked to whom.
+        The pairs of linked nodes.
     way : tuple of (str, str)
-        Links to draw in, in order, such as the path of a query.
+        Links to highlight, in order, such as the path of a query.
     """
 
     title: str
@@ -74,7 +74,7 @@ class Curve(msgspec.Struct, frozen=True):
 
 
 class Chart(msgspec.Struct, frozen=True, tag=True):
-    """A picture of curves.
+    """A line chart.
 
     Parameters
     ----------
@@ -83,7 +83,7 @@ class Chart(msgspec.Struct, frozen=True, tag=True):
     x, y : str
         Names of the axes, with units.
     curves : tuple of Curve
-        What was measured, and what is expected; four at most.
+        The measured and expected curves; at most four.
     """
 
     title: str
@@ -112,22 +112,22 @@ Picture = Overlay | Chart | Exchange
 
 
 class Verdict(msgspec.Struct, frozen=True):
-    """What a check found.
+    """The result of a check.
 
     Parameters
     ----------
     findings : tuple of Finding
-        The properties, in the order in which to read them.
+        The properties, in reading order.
     seed : int
-        Of the run that the evidence is from.
+        The seed of the run that the evidence comes from.
     events : tuple of str
         The last events of that run, as text.
     pictures : tuple of Picture
-        What it looked like.
+        Diagrams and charts of the run.
     stopped : str
-        Why nothing was checked, such as an error in the class; else empty.
+        Why nothing was checked, such as an error in the class; otherwise empty.
     own_lines : str
-        The author's own lines that an error came from; else empty.
+        The student's traceback lines, if there was an error; otherwise empty.
     """
 
     findings: tuple[Finding, ...] = ()
@@ -139,7 +139,7 @@ class Verdict(msgspec.Struct, frozen=True):
 
     @property
     def share(self) -> float:
-        """How far the check is passed, 0 to 1.
+        """The weighted score of the findings, 0 to 1.
 
         Examples
         --------
@@ -171,17 +171,17 @@ def ask(
     hint: str = "",
     weight: float = 1.0,
 ) -> Finding:
-    """Return a finding on something that holds or does not."""
+    """Return a pass-or-fail finding."""
     share = 1.0 if holds else 0.0
     return Finding(claim, share, expected, str(measured), "" if holds else hint, weight)
 
 
 NO_ERROR = "no error"
-"""What `apart` expects; the hint of such a finding is where the error came from."""
+"""The `expected` text of a finding from `apart`, whose hint is the traceback."""
 
 
 def apart(claim: str, judge: Callable[[], Finding], weight: float = 1.0) -> Finding:
-    """Return a finding; an error of the class fails this property, and no other."""
+    """Evaluate one property; a student's error fails only this property."""
     try:
         return judge()
     except StudentError as error:
@@ -189,7 +189,7 @@ def apart(claim: str, judge: Callable[[], Finding], weight: float = 1.0) -> Find
 
 
 def told_once(verdict: Verdict) -> Verdict:
-    """Return a verdict that reports only once an error that failed every property.
+    """Collapse an error that failed every property into a single report.
 
     The score is zero either way. This avoids repeating the same message for a part that
     is not written yet.
@@ -204,7 +204,7 @@ def told_once(verdict: Verdict) -> Verdict:
 
 
 def share_of(flags: Iterable[bool]) -> float:
-    """Return the share of what is true, 0 where there is nothing.
+    """Return the fraction of true values, or 0 if there are no values.
 
     Examples
     --------
@@ -216,25 +216,26 @@ def share_of(flags: Iterable[bool]) -> float:
 
 
 def ramp(value: float, low: float, high: float) -> float:
-    """Return 0 up to `low`, 1 from `high` on, and what lies between in tenths.
+    """Map `value` linearly from [`low`, `high`] to [0, 1], rounding down to tenths.
 
     Examples
     --------
     >>> [ramp(value, 0.5, 1.0) for value in (0.4, 0.7, 0.74, 1.0)]
     [0.0, 0.4, 0.4, 1.0]
     """
-    tenths = int(10 * (value - low) / (high - low) + 1e-9)  # 3.9999999999999996 is four
+    # 3.9999999999999996 counts as 4
+    tenths = int(10 * (value - low) / (high - low) + 1e-9)
     return max(0.0, min(1.0, tenths / 10))
 
 
 @dataclass(frozen=True)
 class Bands:
-    """Bounds as multiples of a reference, from strict to lenient.
+    """Scoring bands: cost limits as multiples of a reference, strictest first.
 
     Parameters
     ----------
     steps : tuple of (float, float)
-        A factor, and the share of the points up to it; factors rise, shares fall.
+        Pairs of a cost factor and the score up to it; factors rise, scores fall.
     floor : float
         A cost below this fraction of the reference means that the work was not done.
 
@@ -269,20 +270,20 @@ class Bands:
         ).replace("%", " %")
 
 
-# Confidence: what some runs say about all runs that there could be.
+# Confidence: statistical bounds on true rates, from a sample of runs.
 
 
 def wilson(
     successes: int, trials: int, confidence: float = 0.95
 ) -> tuple[float, float]:
-    """Return Wilson's interval for a rate of success.
+    """Return the Wilson score interval for a success rate.
 
     Parameters
     ----------
     successes, trials : int
-        How often it went well, of how many times; at least one trial.
+        The numbers of successes and of trials; at least one trial.
     confidence : float
-        How often such an interval holds the true rate, between 0 and 1.
+        The confidence level, between 0 and 1.
 
     Returns
     -------
@@ -292,14 +293,14 @@ def wilson(
     Raises
     ------
     ValueError
-        If these are no counts of successes and trials.
+        If the counts or the confidence level are out of range.
 
     References
     ----------
     .. [1] E. B. Wilson, "Probable inference, the law of succession, and statistical
        inference", J. Am. Stat. Assoc. 22 (1927).
     .. [2] L. D. Brown, T. T. Cai, A. DasGupta, "Interval estimation for a binomial
-       proportion", Statistical Science 16 (2001): why not the textbook's interval.
+       proportion", Statistical Science 16 (2001): why not the Wald interval.
 
     Examples
     --------
@@ -323,16 +324,16 @@ def wilson(
 
 @dataclass(frozen=True)
 class Rate:
-    """How often something went well.
+    """The number of successes in a series of trials.
 
     Parameters
     ----------
     successes, trials : int
-        Of the trials that were made.
+        The numbers of successes and of trials that ran.
     planned : int
-        Trials that would have been made if it had not been decided earlier.
+        The number of trials that would have run without early stopping.
     needed : int
-        Successes among the planned ones that are enough.
+        The number of successes required among the planned trials.
     """
 
     successes: int
@@ -342,7 +343,7 @@ class Rate:
 
     @property
     def is_enough(self) -> bool:
-        """Whether it went well often enough."""
+        """Whether the required number of successes was reached."""
         return self.successes >= self.needed
 
     def __str__(self) -> str:
@@ -352,10 +353,10 @@ class Rate:
 
 
 def needed_of(planned: int, odds: float, confidence: float = 0.95) -> int:
-    """Return how many of the planned trials must go well to show a rate of `odds`.
+    """Return how many planned trials must succeed to show a success rate of `odds`.
 
-    So many that Wilson's lower bound is not below `odds`; all of them, where not even
-    that is enough.
+    That is the smallest count whose Wilson lower bound is at least `odds`, or all of
+    them if no count suffices.
 
     Examples
     --------
@@ -409,7 +410,7 @@ def try_often(
     trial : callable
         Takes a seed, and returns whether the trial succeeded.
     seeds : iterable of int
-        As many as trials are planned.
+        One seed per planned trial.
     odds : float
         The success probability to demonstrate, 0 to 1.
     confidence : float
@@ -441,10 +442,9 @@ def try_often(
 
 
 def mean_interval(values: Iterable[float]) -> tuple[float, float]:
-    """Return the mean of some runs, and how far the true mean may be from it.
+    """Return the mean of a sample and the half-width of its 95% confidence interval.
 
-    The second number is half of a 95 % interval by the normal distribution, which
-    asks for ten runs or more.
+    The interval uses the normal approximation, which needs ten values or more.
 
     Examples
     --------

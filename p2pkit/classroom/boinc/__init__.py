@@ -1,4 +1,4 @@
-"""Experiments on volunteer computing: a search to share, and the price of trust."""
+"""Volunteer computing experiments: a signal search, and the cost of validation."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from p2pkit.protocols.boinc.database import Database
 from p2pkit.protocols.boinc.machine import Machine, kinds_of
 
 SAMPLES, LOUDNESS = 512, 0.6
-"""Length of a recording, and amplitude of a tone in noise of deviation 1."""
+"""Length of a recording, and a tone's amplitude in noise of standard deviation 1."""
 
 
 def sky(recordings: int, tones: dict[int, int], seed: int = 7) -> list[Any]:
-    """Return recordings of noise; `tones` hides in some a sine of so many cycles."""
+    """Return noise recordings; `tones` maps an index to the cycles of an added sine."""
     noise = np.random.default_rng(seed).normal(size=(recordings, SAMPLES))
     for index, cycles in tones.items():
         turns = cycles * np.arange(SAMPLES) / SAMPLES
@@ -27,18 +27,18 @@ def sky(recordings: int, tones: dict[int, int], seed: int = 7) -> list[Any]:
 
 
 class Outcome(NamedTuple):
-    """What a rule came to."""
+    """The error rate and cost of a validation policy."""
 
-    wrong: float  # share of the accepted results
-    cost: float  # computations for each unit, the project's own included
-    banned: int  # hosts
+    wrong: float  # share of the accepted results that are wrong
+    cost: float  # computations per work unit, including the project's own
+    banned: int  # number of banned hosts
 
 
 def vote(units: int = 2000, hosts: int = 50, seed: int = 7, **settings: Any) -> Outcome:
-    """Let a project's scheduler and validator face a crowd, without the network.
+    """Run a project's scheduler and validator against many hosts, without a network.
 
-    Hosts ask in random order and answer at once, so of the `settings` of `BoincConfig`
-    those about time have no effect. It is some ten times as fast as a `Project`.
+    Hosts request work in random order and answer immediately, so the time-related
+    `settings` of `BoincConfig` have no effect. About ten times as fast as a `Project`.
 
     Examples
     --------
@@ -52,7 +52,7 @@ def vote(units: int = 2000, hosts: int = 50, seed: int = 7, **settings: Any) -> 
 def project(
     units: int, hosts: int, seed: int, **settings: Any
 ) -> tuple[Outcome, Database, set[int]]:
-    """Run `vote`; also return the database, and the names of the hosts with a flaw."""
+    """Run `vote`; also return the database and the names of the faulty hosts."""
     config, rng = BoincConfig.of(**settings), seeded(seed, "crowd")
     ctx: Any = MockContext(seed, Boinc.codec, 0)
     node = Boinc(ctx, config)
@@ -75,7 +75,7 @@ def project(
             validator.on_result(task, machine.claims_s(config.gflop))
             ctx.ring_until(0.0, most=1)  # a spot check
     ended = [unit for unit in db.units.values() if unit.state == "accepted"]
-    # Another platform's last digit is no error.
+    # A last-digit difference between platforms is not an error.
     wrong = sum(abs(float(one.output) - float(one.input)) > 0.5 for one in ended)
     runs = len(db.tasks) + sum(one.is_checked for one in ended)
     banned = sum(host.is_banned for host, _ in crowd)

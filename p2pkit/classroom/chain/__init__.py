@@ -1,4 +1,4 @@
-"""Experiments on the chain: ``odds.py`` by formulas and dice, ``runs.py`` on nodes."""
+"""Blockchain experiments: ``odds.py`` has the models, ``runs.py`` runs full nodes."""
 
 from p2pkit.classroom.chain.odds import (
     double_spend_odds,

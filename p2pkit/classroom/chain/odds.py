@@ -1,7 +1,7 @@
 """Forks, double spends and selfish mining: closed forms and Monte Carlo estimates.
 
-Dice decide who finds each block, and no message is sent: so a million blocks take a
-second. `share` is the attacker's part of all hash power.
+A random draw picks each block's miner and no message is sent, so a million blocks take
+a second. `share` is the attacker's fraction of the hash power.
 Sources: Nakamoto 2008, section 11; M. Rosenfeld, "Analysis of Hashrate-Based Double
 Spending", 2014; Eyal and Sirer, "Majority is not Enough", 2014.
 """
@@ -19,7 +19,7 @@ HOPELESS = 1e-9
 
 
 def require_share(share: float, below: float = 1.0) -> None:
-    """Raise `LabError` for what is no attacker's share."""
+    """Raise `LabError` unless `share` is strictly between 0 and `below`."""
     if not 0 < share < below:
         reason = f"{share} is no share here: give more than 0 and less than {below:g}"
         raise LabError(reason)
@@ -71,7 +71,7 @@ def _catches_up(ahead: list[float], ratio: float) -> float:
 def double_spend_rate(
     share: float, z: int, tries: int = 20_000, *, mean_time: bool = False, seed: int = 7
 ) -> float:
-    """Return how often an attacker draws level; with `mean_time`, as in the paper."""
+    """Estimate the catch-up probability; `mean_time` uses the paper's model."""
     require_share(share, 0.5)
     rng, wins = seeded(seed, "double spend", share, z), 0
     too_far = log(HOPELESS) / log(share / (1 - share))
@@ -101,7 +101,7 @@ def selfish_revenue(share: float, gamma: float) -> float:
 def selfish_rate(
     share: float, gamma: float, blocks: int = 1_000_000, seed: int = 7
 ) -> float:
-    """Return the same by dice, for the strategy that `SelfishMiner` runs."""
+    """Estimate `selfish_revenue` by Monte Carlo, with `SelfishMiner`'s strategy."""
     require_share(share, 0.5)
     rng, pool = seeded(seed, "selfish", share, gamma), Withholding()
     # Two branches: their heights, and how many of their blocks are the pool's
@@ -111,7 +111,7 @@ def selfish_rate(
             own, in_own = own + 1, in_own + 1
             shown = pool.on_own(own)
         else:
-            if rng.random() < gamma:  # built on what the pool has shown
+            if rng.random() < gamma:  # built on the pool's published branch
                 in_theirs = in_own - (own - theirs)
             theirs += 1
             shown = pool.on_theirs(own, theirs)

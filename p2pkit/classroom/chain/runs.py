@@ -1,6 +1,6 @@
 """Experiments on full nodes in virtual time: each block is mined, sent and checked.
 
-`share` is the attacker's part of all hash power. Same seed, same run.
+`share` is the attacker's fraction of the hash power. The seed determines the run.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ from p2pkit.sim import Simulation
 
 INTERVAL_S = 600.0
 SETTLE_S = 10.0
-"""In which all is said that there is to say, on links of the usual 10 ms."""
+"""Time for all messages to propagate, on links with the default 10 ms latency."""
 
 ATTACKER = "mallory"
 
 
 class Regtest:
-    """Nodes in one simulation that are linked by hand; rewards mature at once."""
+    """A simulated network of manually linked nodes; rewards mature immediately."""
 
     def __init__(
         self, seed: int = 7, link: Link | None = None, **settings: Any
@@ -48,7 +48,7 @@ class Regtest:
     def add(
         self, *peers: Bitcoin, kind: type[Bitcoin] = Bitcoin, **own: Any
     ) -> Bitcoin:
-        """Return a new node that calls some others."""
+        """Add a node that connects to `peers`, and return it."""
         number, config = len(self.sim.nodes), kind.Config.of(**self.settings | own)
         listen = (f"127.1.{number // 250}.{number % 250 + 1}", 18444)
         self._targets.add(listen)
@@ -59,11 +59,11 @@ class Regtest:
         return node
 
     def link(self, node: Bitcoin, *peers: Bitcoin) -> None:
-        """Have a node call some others."""
+        """Connect a node to `peers`."""
         node.bootstrap([one.ctx.me.address for one in peers])
 
     def overlay(self, count: int, links: Iterable[tuple[int, int]]) -> list[Bitcoin]:
-        """Return new nodes with these links, once all have greeted each other."""
+        """Add nodes with these links, and return them after all handshakes."""
         nodes = [self.add() for _ in range(count)]
         joins = [nodes[a].bootstrap([nodes[b].ctx.me.address]) for a, b in links]
         for join in joins:
@@ -71,7 +71,7 @@ class Regtest:
         return nodes
 
     def advance(self, seconds: float = SETTLE_S) -> None:
-        """Let time pass; a node that has crashed would falsify every result."""
+        """Advance time; raise if a node crashed, which would invalidate the results."""
         self.sim.advance(seconds)
         for one in self.trace[self._read :]:
             if isinstance(one.event, Crashed):
@@ -79,7 +79,7 @@ class Regtest:
         self._read = len(self.trace)
 
     def until(self, holds: Callable[[], bool]) -> None:
-        """Let time pass until something holds."""
+        """Advance time until a condition holds."""
         has_held = self.sim.run_until(holds, 10_000 * INTERVAL_S)
         self.advance(0)
         if not has_held:
@@ -88,7 +88,7 @@ class Regtest:
 
 
 def share_of(miner: Bitcoin, judge: Bitcoin) -> float:
-    """Return which part of a node's best chain pays a miner."""
+    """Return the fraction of blocks in `judge`'s best chain that pay `miner`."""
     blocks = [judge.chain.blocks[one.hash] for one in judge.chain.best[1:]]
     locks = [one.transactions[0].outputs[0].lock for one in blocks]
     return locks.count(miner.wallet.lock) / max(len(locks), 1)
@@ -123,12 +123,12 @@ def fork_rate(
     blocks: int = 2_000,
     seed: int = 7,
 ) -> float:
-    """Return at which part of all heights more than one block was mined.
+    """Return the fraction of heights at which more than one block was mined.
 
     A block needs `delay_s` from any miner to any other: three trips of a third each.
-    Of n forks expect an error of 1 / sqrt(n).
+    With n forks, expect a relative error of 1 / sqrt(n).
     """
-    # Only their ratio counts, and no link takes minutes: let the interval be a second.
+    # Only their ratio matters, and links cannot take minutes: use a 1 s interval.
     net = Regtest(seed, Link(latency=Constant(delay_s / interval_s / 3)), timeout_s=600)
     for one in net.overlay(miners, topologies.complete(miners)):
         one.mine_every(miners)
@@ -139,10 +139,10 @@ def fork_rate(
 
 
 class Sale(NamedTuple):
-    """A payment of one bitcoin to a shop, whose payer spends the same coin again."""
+    """The outcome of paying a shop one bitcoin and double-spending the coin."""
 
-    seen: int  # satoshis that the shop saw when it handed the goods over
-    kept: int  # those that it has in the end
+    seen: int  # satoshis that the shop saw when it delivered the goods
+    kept: int  # satoshis that the shop has at the end
     trace: list[Record]
 
     def __repr__(self) -> str:
@@ -150,7 +150,7 @@ class Sale(NamedTuple):
 
 
 def race(nodes: int = 12, seed: int = 7, z: int = 0) -> Sale:
-    """Pay a shop that waits for `z` blocks, and oneself at three other nodes too."""
+    """Run a race attack on a shop that waits for `z` blocks, via three other nodes."""
     net = Regtest(seed)
     shop, *others = net.overlay(nodes, topologies.regular(nodes, 4, seed))
     front, back = net.add(shop, wallet=ATTACKER), net.add(*others[-3:], wallet=ATTACKER)
@@ -170,10 +170,10 @@ def race(nodes: int = 12, seed: int = 7, z: int = 0) -> Sale:
 
 
 def double_spend(share: float, z: int, give_up: int = 10, seed: int = 7) -> Sale:
-    """Pay a shop that waits for `z` blocks, and mine a branch without that in secret.
+    """Pay a shop that waits for `z` blocks, while secretly mining a conflicting branch.
 
-    The attacker pays when it is one block ahead, so that to draw level, as the formulas
-    have it, is to win. It stops when it is `give_up` blocks behind.
+    The attacker pays when it is one block ahead, so catching up, as in the formulas,
+    means winning. It stops when it is `give_up` blocks behind.
     """
     require_share(share)
     net = Regtest(seed)
@@ -197,7 +197,7 @@ def double_spend(share: float, z: int, give_up: int = 10, seed: int = 7) -> Sale
 
 
 def come_out(net: Regtest, secret: Bitcoin, honest: Bitcoin) -> None:
-    """Stop two miners, and let them compare their chains."""
+    """Stop both miners and connect them, so that the longer chain wins."""
     secret.mine_every(0)
     honest.mine_every(0)
     net.link(secret, honest)
@@ -205,7 +205,7 @@ def come_out(net: Regtest, secret: Bitcoin, honest: Bitcoin) -> None:
 
 
 def majority(share: float, blocks: int = 500, seed: int = 7) -> float:
-    """Return the part of the chain that a miner gets who builds on no other's block."""
+    """Return the share of blocks won by a miner that ignores all other blocks."""
     require_share(share)
     net = Regtest(seed)
     honest = net.add(mine_s=INTERVAL_S / (1 - share))
@@ -216,7 +216,7 @@ def majority(share: float, blocks: int = 500, seed: int = 7) -> float:
 
 
 def selfish_mining(share: float, blocks: int = 2_000, seed: int = 7) -> float:
-    """Return a selfish miner's part of the chain, if it loses each tie: gamma is 0."""
+    """Return a selfish miner's share of blocks if it loses every tie (gamma = 0)."""
     require_share(share)
     net = Regtest(seed)
     honest = net.add(mine_s=INTERVAL_S / (1 - share))
@@ -228,9 +228,9 @@ def selfish_mining(share: float, blocks: int = 2_000, seed: int = 7) -> float:
 def eclipse(
     victim_share: float = 0.2, z: int = 6, *, honest_link: bool = False, seed: int = 7
 ) -> Sale:
-    """Have a miner whose only peer is the attacker confirm a payment that is void.
+    """Make a miner whose only peer is the attacker confirm a double-spent payment.
 
-    The attacker mines nothing meanwhile. The defense is one `honest_link`.
+    The attacker does no mining meanwhile. The defense is one `honest_link`.
     """
     require_share(victim_share)
     net = Regtest(seed)
@@ -264,7 +264,7 @@ def fee_market(demand: float, blocks: int = 20, seed: int = 7) -> list[tuple[int
     )
     payer, each = net.add(), max(1, round(10 * demand))
     miner, made = net.add(payer), []
-    payer.mine(each * blocks)  # a coin for each, so that none waits for another
+    payer.mine(each * blocks)  # one coin per payment, so that they are independent
     net.advance()
     for _ in range(blocks):
         for rate in rng.choices(range(1, 101), k=each):
