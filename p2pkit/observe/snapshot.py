@@ -18,7 +18,27 @@ ALIVE, PAUSED, DEAD = "alive", "paused", "dead"
 
 
 class NodeSnapshot(msgspec.Struct, frozen=True, gc=False):
-    """The state of one node at the time of a snapshot. ~"""
+    """The state of one node at the time of a snapshot.
+
+    Parameters
+    ----------
+    name : str
+        Such as ``n07``.
+    id : int
+        Its node id.
+    address : Address
+        The address it listens on.
+    state : str
+        ``alive``, ``paused`` or ``dead``.
+    edges : tuple of Edge
+        Its neighbors; empty for a dead node.
+    counters : Counters
+        Counts of the messages it has sent, received and rejected.
+    details : dict or None
+        The result of the protocol's ``inspect()``, if details were requested.
+    is_attacker : bool
+        Whether it was added with `Cluster.add_attackers`.
+    """
 
     name: str
     id: int

@@ -120,7 +120,7 @@ class _Transactions:
                     self.writer[key][value], self.final[key][number] = number, value
 
     def anomalies(self) -> Anomalies:
-        """Yield all anomalies; the edges are collected on the way to the cycles."""
+        """Yield all anomalies, collecting edges for the final cycle check."""
         for number, call in enumerate(self.calls):
             if call.outcome == "ok":
                 yield from self._replay(number, call)

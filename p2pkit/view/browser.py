@@ -1,8 +1,8 @@
-"""What a browser is given: our module, whole pages, and pictures as vis-network's data.
+"""Browser assets: the JavaScript module, HTML pages, and vis-network data models.
 
-The module is the same for page and widget. Its files are plain parts without imports,
-joined in the order of their names; there is no build step. vis-network comes along as
-pyvis ships it, packed, so nothing is ever asked from another machine.
+The page and the widget use the same module. Its source files have no imports and are
+concatenated in name order; there is no build step. The copy of vis-network that pyvis
+ships is embedded in compressed form, so nothing is fetched from another host.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from p2pkit.view.picture import ATTACKER_COLOR, EDGE_COLOR, POISONED, Dot, Line,
 STATIC = Path(__file__).parent / "static"
 
 PICTURE_FILES = ("30_stage.js", "50_dom.js", "85_picture.js")
-"""The parts of the module that a still picture needs."""
+"""The JavaScript files that a static picture needs."""
 
 
 @cache
@@ -42,7 +42,7 @@ def module(*names: str) -> str:
 
 @cache
 def style() -> str:
-    """Return the style sheet; every rule stands below the class ``p2pkit``."""
+    """Return the style sheet; every rule is scoped to the class ``p2pkit``."""
     return (STATIC / "style.css").read_text("utf-8")
 
 
@@ -57,16 +57,16 @@ def library() -> str:
 def page(
     start: str, policy: str, nonce: str, opening: str = "null", *files: str
 ) -> str:
-    """Return a whole HTML page around the module.
+    """Return a complete HTML page that embeds the JavaScript module.
 
-    `start`: a statement of JavaScript: what to show in the page's body. `policy`: the
-    page's Content-Security-Policy. `nonce`: what the policy lets scripts carry.
-    `opening`: what a saved page shows, as JSON. `files`: as for `module`.
+    `start` is the JavaScript statement that renders the page's body. `policy` is the
+    Content-Security-Policy, and `nonce` the script nonce that it allows. `opening` is
+    the initial data of a saved page, as JSON. `files` are as for `module`.
     """
     parts = {
         "POLICY": policy,
         "STYLE": style(),
-        # "<" would let a name end the script element it stands in.
+        # Escape "<", or a name could close the enclosing script element.
         "OPENING": opening.replace("<", "\\u003c"),
         "MODULE": module(*files),
         "START": start,
@@ -77,9 +77,10 @@ def page(
 
 
 def policy(nonce: str, connect: str) -> str:
-    """Return a Content-Security-Policy: our scripts, and no other machine.
+    """Return a Content-Security-Policy that allows only our scripts and no other host.
 
-    vis-network is unpacked in the page and imported from a blob.
+    Blobs are allowed because vis-network is decompressed in the page and imported as
+    one.
     """
     return (
         f"default-src 'none'; script-src 'nonce-{nonce}' blob:; "
@@ -89,20 +90,20 @@ def policy(nonce: str, connect: str) -> str:
 
 
 def write_page(model: dict[str, Any]) -> str:
-    """Return a whole HTML page that shows a picture and asks no other machine."""
+    """Return a self-contained HTML page that shows a picture."""
     nonce = "p2pkit"
     rules = policy(nonce, connect="'none'")
     start = "showPicture(document.body, opening)"
     return page(start, rules, nonce, json.dumps(model), *PICTURE_FILES)
 
 
-# Pictures as vis-network's data: the one door to pyvis, as a model builder only.
+# Conversion of pictures to vis-network data. Only this code uses pyvis.
 #
-# pyvis keeps nodes, edges and options in the form that vis-network wants. Its page
-# templates are not used: each of them asks other machines for scripts.
+# pyvis stores nodes, edges and options in the format that vis-network expects. Its page
+# templates are not used, because they all load scripts from other hosts.
 
 SCALE = 400
-"""Units of vis-network from the middle of the drawing to its rim."""
+"""Distance from the center of the drawing to its edge, in vis-network units."""
 
 OPTIONS: dict[str, Any] = {
     "physics": {"enabled": False},
@@ -115,7 +116,7 @@ OPTIONS: dict[str, Any] = {
 def vis_model(picture: Picture) -> dict[str, Any]:
     """Return nodes, edges, options, legend and caption as plain data.
 
-    Every node and edge has an id of its own that stays the same from one picture of
+    Every node and edge has a unique id that stays the same from one picture of
     an overlay to the next, so that a page can merge changes.
     """
     # Directed and without arrows: for undirected graphs pyvis compares each new edge
@@ -142,7 +143,7 @@ def vis_model(picture: Picture) -> dict[str, Any]:
 
 def _node(dot: Dot, size: float) -> dict[str, Any]:
     return {
-        "label": dot.label or " ",  # pyvis writes the name where there is none
+        "label": dot.label or " ",  # pyvis shows the name if the label is empty
         "title": dot.title,
         "x": round(dot.place[0] * SCALE, 1),
         "y": round(dot.place[1] * SCALE, 1),
@@ -176,9 +177,9 @@ def _target(picture: Picture) -> list[dict[str, Any]]:
 
 
 def overlay_model(scene: Scene, places: Mapping[str, Place]) -> dict[str, Any]:
-    """Return what a live view begins with: nodes, edges and options, as pyvis has them.
+    """Return a live view's initial nodes, edges and options, in pyvis format.
 
-    Colors, sizes and what changes later are for the view to say.
+    The view itself sets colors and sizes and applies later changes.
     """
     network = load("pyvis.network", "view").Network(directed=True)
     for node in scene.nodes.values():

@@ -11,11 +11,11 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
 COLORS = ("#e8eef4", "#b5cde1", "#6f9fc8", "#1f4e79")
-"""From the outermost layer to the message: each darker than the one before."""
+"""Layer colors, darkening from the outermost layer to the message."""
 
 DARK = COLORS[-1]
 WIDTH = 16
-"""Bytes of a row, as hex dumps have it."""
+"""Bytes per row, as in a hex dump."""
 
 
 def byte_map(data: bytes, layers: Mapping[str, int]) -> Axes:

@@ -1,7 +1,7 @@
-"""What a view may ask of a cluster: one table of commands with checked arguments.
+"""The commands that a view can send to a cluster, with validated arguments.
 
-A command is a struct, so what a browser sends is validated as it is read, and what is
-not in the table does not exist.
+Each command is a struct, so a browser's request is validated while it is decoded. Only
+the commands in `TABLE` are accepted.
 """
 
 from __future__ import annotations
@@ -30,33 +30,33 @@ QUIET_S = 10.0
 """Maximum virtual time that a step waits for a node to send something."""
 
 Answer = dict[str, Any]
-"""What a view receives: a sentence under ``said``, or data under ``value``."""
+"""A command's reply: a message under ``said``, or data under ``value``."""
 
 
 class Command(msgspec.Struct, frozen=True, tag_field="name", tag=str.lower):
     """Base of every command; its tag is its class's name in lower case."""
 
     needs: ClassVar[str] = "run"
-    """The attribute of the desk that must not be None: `clock` for virtual time."""
+    """The `Desk` attribute that must not be None: `clock` for virtual time."""
 
     def do(self, session: Session) -> Answer:
         raise NotImplementedError
 
     @classmethod
     def fits(cls, session: Session) -> bool:
-        """Whether the session's cluster can do it."""
+        """Return whether the session's cluster supports this command."""
         return getattr(session.desk, cls.needs) is not None
 
 
 class Change(Command, frozen=True):
-    """A command that changes the cluster; it becomes a line of the history."""
+    """A command that changes the cluster and is recorded in the history."""
 
     def do(self, session: Session) -> Answer:
         desk = session.desk
         return {"said": desk.change(lambda: self.apply(desk))}
 
     def apply(self, desk: Desk) -> str:
-        """Make the change, and return a sentence about it."""
+        """Make the change and return a message that describes it."""
         raise NotImplementedError
 
 
@@ -104,7 +104,7 @@ class Resume(Change, frozen=True):
 
 
 class Add(Change, frozen=True):
-    """Let a new node join."""
+    """Add a new node to the cluster."""
 
     @classmethod
     def fits(cls, session: Session) -> bool:
@@ -122,7 +122,7 @@ class Act(Change, frozen=True):
     values: dict[Name, str] = {}
 
     def apply(self, desk: Desk) -> str:
-        assert desk.director is not None  # `fits` says so
+        assert desk.director is not None  # checked by `fits`
         desk.director.begin(self.action, _known(desk, self.node), self.values)
         name = self.action.replace("_", " ")
         if not desk.director.is_at_node(self.action):
@@ -172,7 +172,7 @@ class Partition(Change, frozen=True):
 
 
 class Heal(Change, frozen=True):
-    """Remove every partition, and every fault of a link."""
+    """Remove all partitions and link faults."""
 
     def apply(self, desk: Desk) -> str:
         desk.cluster.heal()
@@ -180,7 +180,7 @@ class Heal(Change, frozen=True):
 
 
 class Link(Change, frozen=True):
-    """Cut a link, set its latency, or with neither restore it."""
+    """Cut a link or set its latency; restore it if neither is given."""
 
     a: Name
     b: Name
@@ -224,7 +224,7 @@ class Latency(Change, frozen=True):
 
 
 class Churn(Change, frozen=True):
-    """Set how many nodes a minute leave and return."""
+    """Set the churn rate: the number of nodes that leave per minute."""
 
     value: Annotated[float, msgspec.Meta(ge=0, le=600)]
 
@@ -234,7 +234,7 @@ class Churn(Change, frozen=True):
 
 
 class Drop(Change, frozen=True):
-    """Lose a message that is in flight."""
+    """Drop a message that is in flight."""
 
     id: Count
     needs: ClassVar[str] = "clock"
@@ -287,13 +287,13 @@ class Step(Command, frozen=True):
     def _deliver(self, desk: Desk, flying: list[dict[str, Any]]) -> str:
         first = flying[0]
         states = {one.name: one.state for one in desk.cluster}
-        if states.get(first["target"]) != "alive":  # `step` would wait for another
+        if states.get(first["target"]) != "alive":  # `step` would skip past it
             for span_s in list(spans(desk.cluster.now(), first["arrives_s"])) or [0]:
                 desk.cluster.advance(span_s)
             return "{label} from {source} reached {target}, which is down.".format_map(
                 first
             )
-        with suppress(RequestTimeout):  # it was lost on arrival, as the time shows
+        with suppress(RequestTimeout):  # dropped on arrival; detected below
             desk.cluster.step()
         left = {one.entry[1] for one in in_flight(desk.run)}
         if sum(one["id"] not in left for one in flying) > 1 or (
@@ -304,14 +304,14 @@ class Step(Command, frozen=True):
 
     def _wait(self, desk: Desk) -> str:
         wait_for_send(desk.run, QUIET_S)
-        desk.cluster.advance(0)  # for the journal and the picture
+        desk.cluster.advance(0)  # update the journal and the picture
         if flying := panels.flights(desk):
             return "{source} sent {label} to {target}.".format_map(flying[0])
         return f"no node sent a message for {QUIET_S:g} s. Run an action."
 
 
 class Rewind(Command, frozen=True):
-    """Go back to an earlier moment; `keep` is that of a line of the history."""
+    """Rewind to an earlier time; `keep` comes from the chosen `HistoryLine`."""
 
     at_s: Annotated[float, msgspec.Meta(ge=0)]
     keep: Count = 0
@@ -326,7 +326,7 @@ class Rewind(Command, frozen=True):
         return {"said": f"Rewound to {desk.cluster.now():.3f} s. Try something else."}
 
 
-# Questions, and the view itself.
+# Queries, and commands for the view itself.
 
 
 class Details(Command, frozen=True):
@@ -339,7 +339,7 @@ class Details(Command, frozen=True):
 
 
 class Traffic(Command, frozen=True):
-    """Return what passed between two nodes since the view began."""
+    """Return the traffic between two nodes since the view was opened."""
 
     a: Name
     b: Name
@@ -413,7 +413,7 @@ TABLE: dict[str, type[Command]] = {
 
 
 def can(session: Session) -> list[str]:
-    """Return the names of the commands that a session's cluster can do."""
+    """Return the names of the commands that a session's cluster supports."""
     return [name for name, command in TABLE.items() if command.fits(session)]
 
 

@@ -1,4 +1,4 @@
-"""The desk: the cluster that a view's commands work on, its clock and its history."""
+"""The controller behind a view's commands: the cluster, its clock and its history."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ MAX_HISTORY = 100
 
 
 class HistoryLine(NamedTuple):
-    """One line of the history: something done by hand, or its outcome."""
+    """One line of the history: a user's action, or its outcome."""
 
     at_s: float
     text: str
@@ -29,10 +29,10 @@ class HistoryLine(NamedTuple):
 
 
 class Desk:
-    """What commands work on.
+    """The cluster, clock and history that a view's commands operate on.
 
-    `cluster` is a `Cluster`, or anything with `frames`, `now` and nodes, such as a
-    capture that is played. `speed` is that of virtual time.
+    `cluster` is a `Cluster`, or any object with `frames`, `now` and nodes, such as a
+    replayed capture. `speed` is the ratio of virtual time to wall-clock time.
     """
 
     def __init__(self, cluster: Any, speed: float = 1.0) -> None:
@@ -46,7 +46,7 @@ class Desk:
         self._last_outcome: Outcome | None = None
         self.take_outcomes()
         self.churning = Churning(cluster)
-        # Where the view began: a rewind goes no further back.
+        # The point at which the view was opened; a rewind cannot go further back.
         self.first = cluster.journal.count if self.run else 0
         self.first_s: float = cluster.now()
 
@@ -63,7 +63,7 @@ class Desk:
         return format_address(list(self.cluster)[self.index(name)].address)
 
     def change(self, do: Callable[[], str]) -> str:
-        """Change the cluster, and add the sentence that `do` returns to the history."""
+        """Apply `do` to the cluster and add the text it returns to the history."""
         with self.clock.held() if self.clock else nullcontext():
             at_s, keep = self.cluster.now(), self.cluster.journal.count
             text = do()
@@ -81,7 +81,7 @@ class Desk:
         return [one for one in reversed(new) if one.name != "workload"]
 
     def on_rewind(self, at_s: float) -> None:
-        """Forget what the cluster has undone."""
+        """Discard the history and settings that a rewind has undone."""
         self.run, count = self.cluster.run, self.cluster.journal.count
         self.first, self.first_s = min(self.first, count), min(self.first_s, at_s)
         kept = [
@@ -91,11 +91,11 @@ class Desk:
         ]
         self.history = deque(kept, MAX_HISTORY)
         self._last_outcome = None
-        self.take_outcomes()  # the replay has made them again
+        self.take_outcomes()  # the replay has reproduced them
         self.churning.forget(count)
 
     def state(self) -> dict[str, Any]:
-        """Return what the controls of a view show."""
+        """Return the current values of the view's controls."""
         if self.run is None or self.director is None:
             return {}
         link = self.run.link or self.run.carrier.default_link
@@ -123,29 +123,29 @@ class Desk:
 
 
 TICK_S = 0.05
-"""Wall time between two spans of virtual time."""
+"""Wall-clock seconds between two advances of virtual time."""
 
 END_S = 5.0
 """Maximum seconds to wait for the clock's thread."""
 
 
 class Clock:
-    """Lets the time of a virtual cluster pass at `speed` times the wall clock's."""
+    """A clock that advances a virtual cluster at `speed` times wall-clock speed."""
 
     def __init__(self, cluster: Any, speed: float) -> None:
         self.cluster, self.speed = cluster, speed
-        self.error = ""  # why it stopped by itself
+        self.error = ""  # the error that stopped the clock, if any
         self._lock = threading.Lock()
         self._halt = threading.Event()
         self._thread: threading.Thread | None = None
 
     @property
     def is_running(self) -> bool:
-        """Whether time passes by itself."""
+        """Whether virtual time is advancing automatically."""
         return self._thread is not None and self._thread.is_alive()
 
     def run(self) -> None:
-        """Start the clock unless it runs."""
+        """Start the clock unless it is already running."""
         with self._lock:
             if not self.is_running:
                 self._halt, self.error = threading.Event(), ""
@@ -163,7 +163,7 @@ class Clock:
 
     @contextmanager
     def held(self) -> Iterator[None]:
-        """Keep other threads out of the cluster, at a point that a replay can reach."""
+        """Lock the cluster against other threads, at a point a replay can reach."""
         with self.cluster.journal.lock, self.cluster.run.carrier.turns:
             if self.cluster.now() > self._last_call_s():
                 # A cell's advance() may have been interrupted between two events of
@@ -172,7 +172,7 @@ class Clock:
             yield
 
     def tick(self) -> None:
-        """Let one span pass. Spans add up to round numbers, for "Copy as Python"."""
+        """Advance by one tick, rounding the total time for "Copy as Python"."""
         cluster = self.cluster
         with cluster.journal.lock, cluster.run.carrier.turns:
             now_s, base_s = cluster.now(), self._last_call_s()
@@ -197,37 +197,37 @@ class Clock:
 
 
 DOWNTIME_S = 5.0
-"""Seconds of the run until a node that left comes back."""
+"""Seconds of run time until a node that left rejoins."""
 
 LEFT_ALONE = 2
-"""Nodes that stay, so that there is an overlay to come back to."""
+"""Number of nodes exempt from churn, so that there is always an overlay to rejoin."""
 
 MIN_STAY_S = 0.1
-"""Mean session length where the rate asks for more than the nodes can do."""
+"""Minimum mean session length, used if the requested churn rate is unreachable."""
 
 
 class _Setting(NamedTuple):
-    calls: int  # calls in the journal when it held
+    calls: int  # journal length when this setting took effect
     per_minute: float = 0.0
     churn: Any = None
     nodes: tuple[int, ...] = ()
 
 
 class Churning:
-    """Sets how fast a cluster's nodes leave and return, by `Cluster.churn`."""
+    """A controller for a cluster's churn rate, built on `Cluster.churn`."""
 
     def __init__(self, cluster: Any) -> None:
         self._cluster = cluster
-        self._settings = [_Setting(0)]  # all so far, since a rewind brings one back
+        self._settings = [_Setting(0)]  # all so far: a rewind restores an earlier one
         self._lock = threading.Lock()
 
     @property
     def per_minute(self) -> float:
-        """How many nodes leave in a minute."""
+        """The number of nodes that leave per minute."""
         return self._settings[-1].per_minute
 
     def set(self, per_minute: float) -> None:
-        """Set how many nodes leave in a minute; 0 brings back those that are away."""
+        """Set the nodes that leave per minute; 0 restarts those that are down."""
         cluster = self._cluster
         with self._lock:
             if (last := self._settings[-1]).churn is not None:
@@ -239,7 +239,7 @@ class Churning:
                 self._begin(per_minute)
 
     def forget(self, count: int) -> None:
-        """Return to the setting that held after so many calls in the journal."""
+        """Restore the setting that applied after `count` calls in the journal."""
         self._settings = [one for one in self._settings if one.calls <= count]
 
     def _begin(self, per_minute: float) -> None:

@@ -37,7 +37,7 @@ LETTER, LINE, MARGIN = 7.2, 16, 14
 
 @dataclass(frozen=True, repr=False)
 class Diagram:
-    """A finished drawing. It shows itself in a notebook, and `save` writes it."""
+    """A finished drawing, displayed inline in a notebook or written with `save`."""
 
     body: str
     width: float
@@ -327,7 +327,7 @@ def _half(label: str) -> Point:
 
 
 def _rim(half: Point, dx: float, dy: float) -> float:
-    """Return the distance from a node's middle to just outside it, in a direction."""
+    """Return the distance from a node's center to just past its border."""
     if half[0] == half[1] == 16:
         return 18
     return 2 + 1 / max(abs(dx) / half[0], abs(dy) / half[1])

@@ -1,8 +1,8 @@
-"""Figures of one lecture each: buckets, the time line of a lookup, curves over seeds.
+"""Lecture figures: k-buckets, the timeline of a lookup, and curves over many seeds.
 
-Each returns matplotlib's axes, those given as `ax` or new ones. Colors differ in
-lightness too, and what matters also differs in hatching, dashes or markers, so nothing
-is lost in gray print.
+Each function returns the matplotlib axes passed as `ax`, or new ones. Colors also
+differ in lightness, and important distinctions also use hatching, dashes or markers, so
+the figures work in grayscale print.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ KNOWN, UNKNOWN, RANGE = "#31688e", "#c2c7cf", "#e8eef4"
 LINES = (("#31688e", "o", "-"), ("#c46a00", "s", "--"), ("#000000", "^", ":"))
 """Color, marker and dashes of the curves on one pair of axes, in order."""
 MIN_BAR = 0.006
-"""Least length of a bar, as a share of the time line: about two pixels of print."""
+"""Minimum bar length as a fraction of the timeline: about two pixels in print."""
 
 
 def buckets(node: NodeSnapshot, others: Iterable[int], ax: Axes | None = None) -> Axes:
@@ -85,13 +85,13 @@ def _draw_row(ax: Axes, number: int, row: _Row, ids: list[float], k: int) -> Non
 def timeline(
     finished: Finished, named: Mapping[int, str] | None = None, ax: Axes | None = None
 ) -> Axes:
-    """Draw the requests of an operation over time, in order of asking from the top.
+    """Draw an operation's requests over time, from top to bottom in the order sent.
 
-    A bar runs from asking to the answer, colored by hop as in the overlay's picture;
-    hatched gray was never answered. The shortest bars are drawn a little longer than
-    they are, to be seen. Beside each stand the peer's name and how far it is from the
-    target: the bit length of the XOR distance. `named` has names by id, as
-    `observe.paths.names` gives them.
+    A bar runs from request to response and is colored by hop, as in the overlay
+    picture; unanswered requests are hatched gray. Very short bars are lengthened to
+    stay visible. Each is labeled with the peer's name and its distance from the target
+    (the bit length of the XOR distance). `named` maps ids to names, as returned by
+    `observe.paths.names`.
     """
     ax = ax or axes(height=1.1 + 0.24 * len(finished.steps))
     ends_s = [step.ended_s for step in finished.steps]
@@ -133,14 +133,14 @@ def _bar(step: Step) -> dict[str, Any]:
 
 
 def _explain_bars(ax: Axes, steps: Iterable[Step]) -> None:
-    """Say which bar is which hop, and that hatched is no answer, where one is."""
+    """Add a legend of the hop colors, and of the hatching for unanswered requests."""
     kinds = {
         f"hop {step.hop}" if step.outcome == ANSWERED else "hatched = no answer": step
         for step in steps
     }
     patch = load("matplotlib.patches", "view").Patch
     marks = [patch(label=kind, **_bar(kinds[kind])) for kind in sorted(kinds)]
-    # Below the axis: inside it, any corner may hold bars and names.
+    # Put the legend below the axes: inside, it could cover bars and names.
     height_pt = ax.get_window_extent().height / ax.figure.dpi * 72
     ax.legend(
         handles=marks, ncols=len(marks), frameon=False, fontsize=8,
@@ -191,14 +191,14 @@ def curve(
     Parameters
     ----------
     table : pandas.DataFrame
-        What `classroom.sweep` returned: a row a lookup, with a column ``seed``.
+        The result of `classroom.sweep`: one row per lookup, with a column ``seed``.
     x, y : str
         Columns. A dot is the median of `y` over the lookups of one seed, the line the
         median of the dots; with `mean`, means take the place of both medians.
     log : bool
         Whether the x axis is logarithmic; its title should say so.
     label : str
-        What this curve is, where several stand on the same axes.
+        The legend entry, for axes with several curves.
     """
     ax = ax or axes()
     color, marker, dashes = LINES[len(ax.lines) // 2 % len(LINES)]
@@ -223,10 +223,10 @@ def curve(
 def say(ax: Axes, title: str, x: str = "", y: str = "", caption: str = "") -> Axes:
     """Label a figure: the finding as title, the axes with units, then n and seed.
 
-    What stands at an axis remains if `x` or `y` is empty. The `caption` is small print
-    below: how many, which seeds, under which conditions.
+    An axis keeps its current label if `x` or `y` is empty. The `caption` is small print
+    below the plot, for the sample size, the seeds and the conditions.
     """
-    ax.set_title("")  # what a plot says of itself stands in the middle
+    ax.set_title("")  # clear the plot's own centered title
     ax.set_title(title, loc="left", fontsize=11, fontweight="bold")
     ax.set_xlabel(x or ax.get_xlabel())
     ax.set_ylabel(y or ax.get_ylabel())

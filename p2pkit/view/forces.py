@@ -1,12 +1,12 @@
-"""Force-directed places: edges pull, nodes push each other away.
+"""Force-directed layout: edges attract their nodes, and all nodes repel each other.
 
-For overlays whose ids mean nothing. Begins from distances counted in edges, so a few
-dozen rounds will do: 1,000 nodes take about half a second. The result depends on the
-graph alone.
+For overlays whose ids carry no structure. The initial layout comes from hop distances,
+so a few dozen iterations suffice: 1,000 nodes take about half a second. The result
+depends only on the graph.
 
 Source: U. Brandes, C. Pich, "Eigensolver Methods for Progressive Multidimensional
-Scaling of Large Data", GD 2006, for the begin; T. Fruchterman, E. Reingold, "Graph
-Drawing by Force-directed Placement", 1991, for the forces.
+Scaling of Large Data", GD 2006, for the initial layout; T. Fruchterman, E. Reingold,
+"Graph Drawing by Force-directed Placement", 1991, for the forces.
 """
 
 from __future__ import annotations
@@ -20,28 +20,28 @@ Pairs = NDArray[np.int64]
 """Two rows: one end of each edge, and the other; each edge once."""
 
 PIVOTS = 24
-"""Nodes from which distances are counted; Brandes and Pich saw little gain beyond 50,
-and less than that does for a begin."""
+"""Number of pivot nodes from which distances are measured. Brandes and Pich saw little
+gain beyond 50, and an initial layout needs fewer."""
 
 ROUNDS, ROUNDS_ALONE = 60, 30
-"""Rounds for a whole overlay, and for newcomers among nodes that stay."""
+"""Iterations for a full layout, and for placing new nodes among fixed ones."""
 
 GRAVITY, GRAVITY_APART = 0.05, 1.5
-"""Pull to the middle: of most nodes, and of those with no way to most others, which
-would be pushed far out and leave the rest a speck."""
+"""Attraction to the center: for the main component, and for disconnected nodes, which
+would otherwise drift far out and shrink the rest of the picture to a dot."""
 
 BLOCK = 64
-"""Nodes whose distances to all others are held at once."""
+"""Number of nodes whose distances to all others are computed in one batch."""
 
 LEAST_SQUARE = 1e-6
-"""Squared distance below which two nodes push no harder; they may coincide."""
+"""Minimum squared distance for repulsion, since two nodes may coincide."""
 
 
 def force_places(count: int, pairs: Pairs) -> Points:
-    """Return a place from -1 to 1 for each of `count` nodes.
+    """Return a position in the range -1 to 1 for each of `count` nodes.
 
-    `count`: nodes are numbers from 0. `pairs`: edges, of shape ``(2, edges)``;
-    direction does not matter.
+    Nodes are numbered from 0. `pairs` holds the undirected edges, with shape ``(2,
+    edges)``.
     """
     if count < 2:
         return np.zeros((count, 2), np.float32)
@@ -56,10 +56,10 @@ def force_places(count: int, pairs: Pairs) -> Points:
 
 
 def join_places(places: Points, newcomers: NDArray[np.int64], pairs: Pairs) -> Points:
-    """Return `places` with `newcomers` moved near their neighbors; the rest stays.
+    """Return `places` with only the `newcomers` moved, close to their neighbors.
 
-    `places`: a place for each node; those of newcomers do not matter. `newcomers`:
-    numbers of the nodes that have no place yet. `pairs`: all edges.
+    `places` has a position for each node; those of new nodes are ignored. `newcomers`
+    are the indices of the nodes without a position yet. `pairs` holds all edges.
     """
     places = places.copy()
     is_new = np.zeros(len(places), bool)
@@ -77,7 +77,7 @@ def join_places(places: Points, newcomers: NDArray[np.int64], pairs: Pairs) -> P
 
 
 def fitted(places: Points) -> Points:
-    """Return places moved and scaled so that they just fit in -1 to 1."""
+    """Return the positions, centered and scaled to fill the range -1 to 1."""
     low, high = places.min(axis=0), places.max(axis=0)
     half = max(float((high - low).max()) / 2, 1e-9)
     result: Points = ((places - (low + high) / 2) / half).astype(np.float32)
@@ -85,7 +85,7 @@ def fitted(places: Points) -> Points:
 
 
 def hop_counts(count: int, pairs: Pairs, starts: NDArray[np.int64]) -> Points:
-    """Return how many edges each node is from each start; -1 where none lead."""
+    """Return each node's hop distance from each start node; -1 if unreachable."""
     loops = np.arange(count)
     both = np.concatenate([pairs, pairs[::-1], [loops, loops]], axis=1)
     both = both[:, np.argsort(both[0], kind="stable")]
@@ -104,7 +104,7 @@ def hop_counts(count: int, pairs: Pairs, starts: NDArray[np.int64]) -> Points:
 
 
 def _begin(hops: Points) -> Points:
-    """Place nodes by their distances from a few of them (pivot scaling)."""
+    """Compute initial positions from the distances to a few pivots (pivot MDS)."""
     squares = hops**2
     across, down = squares.mean(axis=0), squares.mean(axis=1, keepdims=True)
     centered = squares - across - down + squares.mean()
@@ -125,7 +125,7 @@ def _relax(
     rounds: int,
     heat: float,
 ) -> Points:
-    """Let nodes pull and push for some rounds; `heat` is the longest first step."""
+    """Apply the forces for `rounds` iterations; `heat` is the initial maximum step."""
     count = len(places)
     ideal = np.float32(1.6 / np.sqrt(count))
     where = np.full(count, -1, np.int64)
@@ -148,8 +148,8 @@ def _relax(
 
 def _push(mine: Points, places: Points) -> Points:
     """Return the sum over all nodes of (mine - theirs) / distance squared."""
-    # Row by row of blocks that fit the cache, and not by matrix products: those wake
-    # threads that wait for each other where the machine is busy.
+    # Work in blocks that fit the cache, and avoid matrix products: those start threads
+    # that stall waiting for each other on a busy machine.
     pushes = np.empty_like(mine)
     across, down = places[:, 0], places[:, 1]
     for start in range(0, len(mine), BLOCK):

@@ -1,7 +1,7 @@
-"""Keepsakes: the latest still of a view, where Jupyter finds it when it saves.
+"""Autosave of a view's latest still image, for Jupyter to use when it saves.
 
-A kernel that restarts can no longer update the notebook with what it last showed. Its
-server can, from a folder that both know.
+After a kernel restart, the kernel can no longer update the notebook with its last
+picture. The Jupyter server can, by reading it from a shared folder.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ FOLDER = "P2PKIT_STILLS"
 """The environment variable that names the folder; `p2pkit lab` sets it."""
 
 EVERY = 100
-"""Messages of a view between two stills: five seconds of a busy overlay."""
+"""Frame messages between two saved stills: about five seconds of a busy overlay."""
 
 
 class Keepsake:
@@ -30,12 +30,12 @@ class Keepsake:
         self._draw, self._count = draw, 0
 
     def send(self, text: str) -> None:
-        """Count a message; save a still now and then, and at the end."""
+        """Count a message, and save a still periodically and when the view ends."""
         self._count += text.startswith('{"type":"frames"')
         is_due = self._count >= EVERY or text.startswith('{"type":"ended"')
         if is_due and self._file is not None and self._file.parent.is_dir():
             self._count = 0
-            # A reader finds the old file or the new one, never half of one.
+            # Replace the file atomically, so that a reader never sees a partial one.
             half = self._file.with_suffix(".part")
             half.write_text(self._draw(), "utf-8")
             half.replace(self._file)

@@ -1,8 +1,8 @@
-"""Space-time diagrams: a lane a node, time to the right, a slanted arrow a message.
+"""Space-time diagrams: one lane per node, time to the right, one arrow per message.
 
 Source: L. Lamport, "Time, Clocks, and the Ordering of Events in a Distributed
-System", CACM 1978. What an arrow's slope shows is how long the message took; what no
-arrow connects, nobody knew of in time.
+System", CACM 1978. An arrow's slope shows the message's latency. Events that no chain
+of arrows connects are concurrent.
 """
 
 from __future__ import annotations
@@ -41,24 +41,24 @@ def space_time(
     Parameters
     ----------
     what : window, list of Flight, or a path
-        What ``cluster.messages()`` gave, its flights, or a path as
-        `observe.paths.hops_of` takes it. A lookup's steps are drawn there and back.
+        The result of ``cluster.messages()``, its flights, or a path as accepted by
+        `observe.paths.hops_of`. A lookup's steps are drawn as request and response.
     nodes : sequence of str, optional
-        Names of the lanes, from the top. If not given, nodes stand in the order in
-        which they took part, the busiest 40 at most.
+        Names of the lanes, from the top. By default the 40 busiest nodes at most, in
+        order of first appearance.
     limit : int
-        Messages drawn at most, the first; the caption says so.
+        Draw only this many messages, from the start; the caption notes the rest.
     notes : iterable of Note, optional
-        Faults, as a feed's frames have them: shaded bars.
+        Faults from a feed's frames, drawn as shaded bars.
     codec : Codec, optional
-        Decodes what a message says, as `Kademlia.codec`; `cluster` knows it.
+        Decodes the payloads, such as `Kademlia.codec`; by default from `cluster`.
     trace, named : optional
-        For paths, see `observe.paths.hops_of`; `cluster` knows both.
+        For paths, see `observe.paths.hops_of`; by default from `cluster`.
     cluster : Cluster, optional
-        Whose messages these are.
+        The cluster that sent the messages.
     between : (float, float), optional
-        Only messages first seen between these moments, in seconds of the run: a burst
-        of a millisecond is a stroke on an axis of seconds.
+        Draw only messages first seen in this interval, in seconds of the run. Use it
+        to zoom in on a short burst, which would otherwise collapse into one line.
 
     Raises
     ------
@@ -84,20 +84,20 @@ def space_time(
 
 
 class SpaceTime:
-    """A space-time diagram; in a notebook it shows itself.
+    """A space-time diagram, displayed inline in a notebook.
 
     Parameters
     ----------
     diagram : Chart
-        What it shows: its `arrows`, `lanes`, `notes`, and `caption`, which says how
-        much of what there was is drawn.
+        The content: `arrows`, `lanes`, `notes`, and a `caption` that states how many
+        of the messages and nodes are drawn.
     """
 
     def __init__(self, diagram: Chart) -> None:
         self.diagram = diagram
 
     def text(self, number: int) -> str:
-        """Return all that is known of a message, decoded; counted from 1."""
+        """Return a message's times and decoded content; `number` starts at 1."""
         arrow = self.diagram.arrows[number - 1]
         sent = "not seen" if arrow.sent_s is None else f"at {arrow.sent_s:.6f} s"
         heard = "not seen" if arrow.heard_s is None else f"at {arrow.heard_s:.6f} s"
@@ -110,7 +110,7 @@ class SpaceTime:
         return to_svg(shapes, WIDTH, height, self.diagram.caption)
 
     def html(self) -> str:
-        """Return a self-contained page: choose a message to read it decoded."""
+        """Return a self-contained page on which a click decodes a message."""
         shapes, height = self.diagram.shapes()
         drawn = to_svg(shapes, WIDTH, height, self.diagram.caption, live=True)
         texts = [self.text(i) for i in range(1, len(self.diagram.arrows) + 1)]
@@ -133,20 +133,21 @@ class SpaceTime:
         return f"<SpaceTime: {self.diagram.caption}>"
 
 
-# Arrows: messages between lanes, few enough to be read.
+# Arrows: messages between lanes, limited to a readable number.
 
 MOST_LANES = 40
-"""Lanes drawn at most: more do not fit on a page."""
+"""Maximum number of lanes; more do not fit on a page."""
 
 ANSWER = "answer"
-"""Kind of the way back in an operation's steps, which do not say the message."""
+"""The arrow kind for responses in an operation's steps, which record no message
+type."""
 
 
 class Arrow(NamedTuple):
     """A message on the diagram.
 
-    `sent_s` or `heard_s` is None where that end did not see it; `lost` says why it
-    never arrived. `text` is what is said of it when it is chosen.
+    `sent_s` or `heard_s` is None if that end did not record it; `lost` says why it
+    never arrived. `text` is displayed when the arrow is selected.
     """
 
     sent_s: float | None
@@ -159,7 +160,7 @@ class Arrow(NamedTuple):
 
     @property
     def at_s(self) -> float:
-        """When it was first seen."""
+        """The time at which the message was first seen."""
         if self.sent_s is not None:
             return self.sent_s
         return self.heard_s or 0.0
@@ -168,7 +169,7 @@ class Arrow(NamedTuple):
 def arrows_of(
     what: Any, trace: Iterable[Record], named: Mapping[Any, str], codec: Codec | None
 ) -> list[Arrow]:
-    """Return the messages of a window, or those that a path tells of, in order."""
+    """Return the messages of a window or a path as arrows, in time order."""
     flights = getattr(what, "flights", what)
     if isinstance(flights, (list, tuple)) and all(
         isinstance(one, Flight) for one in flights
@@ -198,7 +199,7 @@ def _of_flight(flight: Flight, codec: Codec | None) -> Arrow:
 
 
 def _of_steps(finished: Finished, asker: str, named: Mapping[Any, str]) -> list[Arrow]:
-    """Return two arrows a step, there and back; the turning point is a guess."""
+    """Return a request and a response arrow per step; arrival times are estimated."""
     found = []
     guess = "When the question arrived is not known: half-way is assumed."
     for step in finished.steps:
@@ -215,7 +216,7 @@ def _of_steps(finished: Finished, asker: str, named: Mapping[Any, str]) -> list[
 
 
 class Chosen(NamedTuple):
-    """What is drawn, and the sentence that says of how much."""
+    """The arrows and lanes to draw, and a caption that counts them."""
 
     arrows: list[Arrow]
     lanes: list[str]
@@ -225,11 +226,11 @@ class Chosen(NamedTuple):
 def choose_arrows(
     arrows: Sequence[Arrow], nodes: Sequence[str] | None, limit: int, let_go: int = 0
 ) -> Chosen:
-    """Choose lanes, then the first messages between them.
+    """Choose the lanes, then the first `limit` messages between them.
 
-    Lanes stand in the order of `nodes`, or in which their nodes first took part, so
-    that what spreads runs downward. Of too many, the busiest remain. `let_go` counts
-    messages that were never recorded, for the sentence.
+    Lanes follow the order of `nodes`, or else of first appearance, so that a broadcast
+    runs downward. If there are too many, the busiest are kept. `let_go` is the number
+    of messages that were not recorded, for the caption.
     """
     everybody = _by_first_part(arrows)
     lanes = list(nodes) if nodes is not None else everybody
@@ -272,22 +273,22 @@ def _by_first_part(arrows: Iterable[Arrow]) -> list[str]:
     return sorted(seen, key=lambda name: (seen[name], natural(name)))
 
 
-# The drawing: where lanes, arrows and bars stand.
+# The drawing: positions of lanes, arrows and bars.
 
 WIDTH, LANE, TOP, RIGHT = 960, 26, 34, 26
-"""Pixels: the whole width, from lane to lane, above the first, right of the last
-moment."""
+"""Pixels: total width, lane spacing, top margin and right margin."""
 
 LETTER = 6.4
-"""Width of a letter of a lane's name in pixels, at most."""
+"""Maximum width of one character of a lane's name, in pixels."""
 
 NOTE_LINE = 13
-"""Pixels from line to line of the notes above the lanes."""
+"""Line height of the notes above the lanes, in pixels."""
 
 _NODE = re.compile(r"n\d+ ")
 
 MOST_REASONS = 12
-"""Lost messages up to which each says beside its cross why; more say it when chosen."""
+"""Maximum lost messages labeled with their reason; beyond it, reasons show on
+selection."""
 
 FAULT = "#e8c9a0"
 
@@ -295,8 +296,8 @@ FAULT = "#e8c9a0"
 class Chart:
     """A space-time diagram in pixels; the parameters are those of `space_time`.
 
-    `arrows`: what is drawn. `lanes`: names of the nodes, from the top. `caption`: how
-    much of what there was is drawn.
+    `arrows` are the messages drawn, and `lanes` the node names from the top. `caption`
+    states how many of the messages and nodes are drawn.
     """
 
     def __init__(
@@ -316,7 +317,7 @@ class Chart:
         took = [one for arrow in self.arrows if (one := _took_s(arrow)) is not None]
         self._usual_s = median(took) if took else self._wide_s / 20
         self._wide_s += self._usual_s / 2
-        # A note that has ended was told before, when it began.
+        # A note is reported when it begins and again when it ends; keep the latest.
         latest = {(note.at_s, note.text): note for note in notes}
         self.notes = [note for note in latest.values() if self._is_seen(note)]
         self._has_few_losses = sum(bool(a.lost) for a in self.arrows) <= MOST_REASONS
@@ -325,7 +326,7 @@ class Chart:
         self._top = TOP + NOTE_LINE * max(self._levels.values(), default=0)
         self.colors = message_colors(arrow.kind for arrow in self.arrows)
 
-    # --- where things stand --------------------------------------------------------
+    # --- coordinates ---------------------------------------------------------------
 
     def _is_seen(self, note: Note) -> bool:
         until_s = note.until_s
@@ -333,7 +334,7 @@ class Chart:
         return note.at_s <= end_s and (until_s is None or until_s >= self._begin_s)
 
     def x(self, at_s: float) -> float:
-        """Return the pixel of a moment, in seconds of the run."""
+        """Return the x coordinate of a time, given in seconds of the run."""
         share = (at_s - self._begin_s) / self._wide_s
         return self._left + min(max(share, 0.0), 1.0) * (WIDTH - self._left - RIGHT)
 
@@ -345,10 +346,10 @@ class Chart:
         return self._top + LANE * max(len(self.lanes), 1)
 
     def shapes(self) -> tuple[list[Shape], int]:
-        """Return all that is painted, and how high it is."""
+        """Return all shapes to draw, and the total height in pixels."""
         legend, height = self._legend(self._floor + 52)
         bars = [shape for note in self.notes for shape in self._note(note)]
-        bars.sort(key=lambda one: not isinstance(one, Box))  # no bar covers a word
+        bars.sort(key=lambda one: not isinstance(one, Box))  # draw text on top of bars
         groups = [self._group(i, one) for i, one in enumerate(self.arrows, start=1)]
         return [*bars, *self._axis(), *groups, *legend], height
 
@@ -375,9 +376,9 @@ class Chart:
         return [*shapes, Words(self._left, bottom + 33, said, color="#555555")]
 
     def _note(self, note: Note) -> list[Shape]:
-        """Return a fault's bar: over the lane of the node it names, or over all.
+        """Return a fault's bar, over the lane of the node it names or over all lanes.
 
-        That of a node without a lane is a line where it begins.
+        If that node has no lane, a vertical line marks the start of the fault.
         """
         end_s = self._begin_s + self._wide_s
         until_s = end_s if note.until_s is None else note.until_s
@@ -405,7 +406,7 @@ class Chart:
         return self.x(note.at_s) + LETTER * len(note.text) > WIDTH - 8
 
     def _note_levels(self) -> dict[Note, int]:
-        """Return on which line above the lanes each note's text finds room."""
+        """Assign each note a text line above the lanes so that none overlap."""
         levels: dict[Note, int] = {}
         ends: list[float] = []
         for note in sorted(self.notes, key=self._text_x):
@@ -446,7 +447,7 @@ class Chart:
         return Group(number, title, (line, Area(_head(begin, end), color)))
 
     def _ends(self, arrow: Arrow) -> tuple[float, float]:
-        """Return when it began and ended; what nobody saw takes the usual time."""
+        """Return send and receive times; a missing one assumes median latency."""
         sent_s, heard_s = arrow.sent_s, arrow.heard_s
         if sent_s is None:
             sent_s = (heard_s or 0.0) - self._usual_s
@@ -467,7 +468,7 @@ class Chart:
         return [*shapes, Words(14, y + 24, said, 12, color="#555555")], int(y + 36)
 
     def title(self, number: int) -> str:
-        """Return a message in a line, for whoever points at it; counted from 1."""
+        """Return a message's one-line tooltip; `number` starts at 1."""
         arrow = self.arrows[number - 1]
         said = f"{number}: {arrow.kind} from {arrow.source} to {arrow.target}"
         if arrow.lost:
@@ -478,7 +479,7 @@ class Chart:
 
 
 def nice_step(least: float) -> float:
-    """Return the next of 1, 2, 5, 10, 20, 50 ... that is not below `least`.
+    """Return the smallest of 1, 2, 5, 10, 20, 50 ... that is at least `least`.
 
     Examples
     --------
@@ -510,11 +511,11 @@ def _head(begin: Point, end: Point) -> tuple[Point, ...]:
     return end, (x - 2.6 * uy, y + 2.6 * ux), (x + 2.6 * uy, y - 2.6 * ux)
 
 
-# What it is painted with, and how that is written as SVG.
+# Drawing primitives and their conversion to SVG.
 
 
 class Box(NamedTuple):
-    """A filled rectangle; `title` is what it says when it is pointed at."""
+    """A filled rectangle; `title` is its tooltip."""
 
     x: float
     y: float
@@ -553,7 +554,7 @@ class Words(NamedTuple):
 
 
 class Group(NamedTuple):
-    """Shapes that are one thing: it has a number, and a title when it is pointed at."""
+    """A numbered group of shapes, with `title` as its tooltip."""
 
     number: int
     title: str
@@ -568,9 +569,9 @@ def to_svg(
 ) -> str:
     """Return shapes as an SVG element.
 
-    `shapes`: what to paint, the lowest first. `width`, `height`: pixels. `title`: what
-    the picture shows, for who cannot see it. `live`: whether groups can be reached and
-    chosen, by mouse and by keyboard.
+    `shapes` are drawn in order, back to front. `width` and `height` are in pixels.
+    `title` is the alternative text for screen readers. With `live`, groups can be
+    focused and selected by mouse and keyboard.
     """
     size = f'viewBox="0 0 {width} {height}" width="{width}" height="{height}"'
     role = "group" if live else "img"
@@ -622,23 +623,23 @@ def _path(points: Sequence[Point]) -> str:
     return "M" + "L".join(f"{x:.1f} {y:.1f}" for x, y in points)
 
 
-# The page on which a message can be chosen, and read.
+# The interactive page, which shows the content of the selected message.
 
 
 def write_page(
     svg: str, texts: Sequence[str], title: str, above: str = "", below: str = ""
 ) -> str:
-    """Return a self-contained page that asks no other machine.
+    """Return a self-contained HTML page for a diagram.
 
-    `svg`: the diagram, whose groups carry their number. `texts`: what is said of each
-    group, in order of its number from 1. `title`: of the page. `above`, `below`: HTML
-    around the diagram.
+    `svg` is the diagram, with groups numbered from 1, and `texts` holds the text to
+    display for each group, in order. `title` is the page title. `above` and `below` are
+    HTML to put around the diagram.
     """
-    # "<" would let a name end the script element it stands in.
+    # Escape "<", or a name could close the enclosing script element.
     data = json.dumps(list(texts)).replace("<", "\\u003c")
     parts = {"@TITLE@": escape(title), "@SVG@": svg, "@TEXTS@": data}
     parts |= {"@ABOVE@": above, "@BELOW@": below}
-    # All at once: a name that looks like a mark must not be taken for one.
+    # Substitute in one pass, so that a name that looks like a placeholder is kept.
     return re.sub("@[A-Z]+@", lambda found: parts[found[0]], _PAGE)
 
 

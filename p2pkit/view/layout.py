@@ -1,8 +1,8 @@
-"""Layouts: where each node is drawn, in a square from -1 to 1, y down.
+"""Layouts: the position of each node in a square from -1 to 1, with y pointing down.
 
-Chosen by what an overlay is: its kinds of edges say whether ids make a ring or a
-tree; where they say nothing, its shape does. `Layouter` keeps places while an overlay
-lives, so that whoever looks at a node does not lose it when another one joins.
+The layout is chosen from the overlay's edge kinds, which show whether it is a ring or a
+tree, and otherwise from its shape. `Layouter` keeps positions stable while the overlay
+changes, so that a viewer does not lose track of a node when another joins.
 """
 
 from __future__ import annotations
@@ -31,28 +31,28 @@ if TYPE_CHECKING:
     Overlay = nx.DiGraph[str]
 
 Place = tuple[float, float]
-"""Across and down, from -1 to 1."""
+"""A position (x to the right, y down), each from -1 to 1."""
 
 Places = dict[str, Place]
 
 MOST_IN_LAYERS = 40
-"""Nodes up to which a tree is drawn in layers; a larger one in rings is not so wide."""
+"""Maximum nodes for a layered tree; larger trees use the narrower radial layout."""
 
 TREE_SHARE = 0.75
 """Share of the nodes that a broadcast tree must reach before it decides the layout."""
 
 LOOP_SHARE = 0.7
-"""Share of nodes linked to the next by name from which names go round a circle: a
-small world keeps most of these links, a random graph has hardly any."""
+"""Minimum fraction of nodes linked to the next by name for the ``loop`` layout. A
+small-world graph keeps most of these links; a random graph has hardly any."""
 
 
 def places(graph: Overlay, layout: str | Mapping[str, Place] | None) -> Places:
-    """Return the place of each node.
+    """Return the position of each node.
 
-    `layout`: ``circle`` (by rank of id), ``id-circle`` or ``ring`` (by id), ``loop``
-    (by name), ``prefix-tree``, ``tree``, ``radial``, ``grid``, ``force``; or the places
-    themselves by name; chosen by `choose` if not given. Raises `LocalProtocolError` if
-    there is no such layout, or a node has no place in the mapping.
+    `layout` is ``circle`` (by rank of id), ``id-circle`` or ``ring`` (by id), ``loop``
+    (by name), ``prefix-tree``, ``tree``, ``radial``, ``grid``, ``force``, or a mapping
+    from name to position. By default `choose` picks one. Raises `LocalProtocolError` if
+    there is no such layout, or a node is missing from the mapping.
     """
     if isinstance(layout, Mapping):
         lost = [name for name in graph if name not in layout]
@@ -64,7 +64,7 @@ def places(graph: Overlay, layout: str | Mapping[str, Place] | None) -> Places:
 
 
 def layout_name(layout: str | None) -> str | None:
-    """Return the one name of a layout, None for None, or raise what there is."""
+    """Return a layout's canonical name, or None for None; raise if it is unknown."""
     name = SAME.get(layout, layout) if layout is not None else None
     if name is not None and name not in LAYOUTS:
         there = ", ".join((*LAYOUTS, *SAME))
@@ -74,7 +74,7 @@ def layout_name(layout: str | None) -> str | None:
 
 
 def choose(graph: Overlay) -> str:
-    """Return the name of the layout that shows most of an overlay."""
+    """Return the name of the layout that best shows an overlay's structure."""
     kinds = {kind for *_, data in graph.edges.data() for kind in data.get("kinds", ())}
     if kinds & {"successor", "finger"}:
         return "id-circle"
@@ -110,10 +110,10 @@ def _by_shape(graph: Overlay, in_layers: str) -> str:
 def place_of_key(
     graph: Overlay, key: int, layout: str | None, where: Mapping[str, Place]
 ) -> Place | None:
-    """Return where a key lies among the nodes, just outside; None without a place.
+    """Return a key's position next to the nodes; None if the layout ignores ids.
 
-    On a circle beyond the nodes, in a tree of prefixes below the leaves. `where`: the
-    places of the nodes.
+    It lies just outside a circle, or below the leaves of a prefix tree. `where` holds
+    the positions of the nodes.
     """
     name = layout_name(layout) or choose(graph)
     if name == "prefix-tree":
@@ -131,13 +131,13 @@ def place_of_key(
 
 # The layouts.
 #
-# Circles need nothing but an order and take a millisecond. They also teach more than
-# springs do: an XOR overlay's branches are arcs of the circle, and a Chord node's
-# fingers reach half-way round, a quarter, an eighth.
+# Circular layouts need only an ordering and take a millisecond. They also teach more
+# than force-directed ones: an XOR overlay's subtrees are arcs of the circle, and a
+# Chord node's fingers span a half, a quarter, an eighth of it.
 
 
 def circle(graph: Overlay) -> Places:
-    """Place nodes on a circle in order of their ids, evenly apart, 0 at the top."""
+    """Space nodes evenly on a circle in id order, starting at the top."""
     return _evenly(sorted(graph, key=id_order(graph)))
 
 
@@ -148,12 +148,12 @@ def id_circle(graph: Overlay) -> Places:
 
 
 def loop(graph: Overlay) -> Places:
-    """Place nodes on a circle in order of their names, evenly apart."""
+    """Space nodes evenly on a circle in name order."""
     return _evenly(sorted(graph, key=natural))
 
 
 def tree(graph: Overlay) -> Places:
-    """Place nodes in layers below a root in the middle of the tree."""
+    """Place nodes in layers, with the tree's center as the root."""
     across, depths = _tidy(graph)
     deepest = max(depths.values(), default=0) or 1
     widest = max(across.values(), default=0) or 1
@@ -164,7 +164,7 @@ def tree(graph: Overlay) -> Places:
 
 
 def radial(graph: Overlay) -> Places:
-    """Place nodes on rings around a root in the middle of the tree."""
+    """Place nodes on concentric circles around the tree's center."""
     across, depths = _tidy(graph)
     deepest = max(depths.values(), default=0) or 1
     around = max(across.values(), default=0) + 1
@@ -176,9 +176,9 @@ def radial(graph: Overlay) -> Places:
 
 
 def prefix_tree(graph: Overlay) -> Places:
-    """Place nodes as leaves of the tree of their ids' bits, 0 on the left.
+    """Place nodes as leaves of the binary trie of their ids, 0 on the left.
 
-    As deep as the shortest prefix that no other node shares.
+    A node's depth is the length of its shortest unique prefix.
     """
     names = sorted(graph, key=lambda name: (id_of(graph, name), name))
     depths = prefix_depths([id_of(graph, name) for name in names], id_bits(graph))
@@ -204,14 +204,14 @@ def grid(graph: Overlay) -> Places:
 
 
 def force(graph: Overlay) -> Places:
-    """Place nodes by forces; for overlays whose ids mean nothing. See `view.forces`."""
+    """Return a force-directed layout, for unstructured overlays; see `view.forces`."""
     names = sorted(graph, key=natural)
     found = force_places(len(names), pairs_of(graph, names))
     return dict(zip(names, map(rounded, found), strict=True))
 
 
 def rounded(point: Any) -> Place:
-    """Return a point as plain numbers; processors differ in the last digits."""
+    """Round a point to plain floats, since CPUs differ in the last digits."""
     return round(float(point[0]), 4), round(float(point[1]), 4)
 
 
@@ -227,23 +227,23 @@ LAYOUTS: dict[str, Callable[[Overlay], Places]] = {
 }
 
 SAME = {"ring": "id-circle", "spring": "force"}
-"""Other words for some of them."""
+"""Alternative names of layouts."""
 
 
-# A layout that lasts: who is there stays put, who joins gets a place.
+# A stable layout: existing nodes keep their positions when new ones join.
 
 FEW = 4
-"""Newcomers from which an overlay that has doubled is laid out anew: one by one they
-were squeezed in, and a picture of three nodes is no begin for thirty."""
+"""Minimum new nodes that trigger a full relayout once the overlay has doubled. A layout
+made for three nodes is a poor basis for thirty."""
 
 
 class Layouter:
-    """Keeps the places of an overlay that changes. May be used by several threads.
+    """A thread-safe, stable layout of an overlay that changes.
 
-    `layout`: as for `view.layout.places`; if not given it is chosen when the first
-    edges are seen. `id_bits`: length of ids; taken from the overlay if not given.
-    `places`: where each node is. `layout`: the layout in use; None while it is not
-    chosen, or for places that were given.
+    `layout` is as for `view.layout.places`; by default it is chosen when the first
+    edges appear. `id_bits` is the id length, by default taken from the overlay. The
+    attribute `places` holds each node's position, and the attribute `layout` the name
+    of the layout in use: None until one is chosen, or if positions were given.
     """
 
     def __init__(
@@ -263,11 +263,9 @@ class Layouter:
         self._lock = threading.Lock()
 
     def update(self, shown: Any) -> Places:
-        """Take in how the overlay is now; return the places that are new or changed.
+        """Update the layout from the overlay `shown`; return new or changed positions.
 
-        Costs a look at each name if nobody joined. A node that left loses its place.
-
-        `shown`: the overlay.
+        Takes one pass over the names if no node joined. Nodes that left are removed.
         """
         with self._lock:
             if not isinstance(shown, (Scene, nx.Graph)):
@@ -298,7 +296,7 @@ class Layouter:
         return is_free and self.layout in ("force", "loop")
 
     def relayout(self, layout: str | None = None) -> Places:
-        """Lay the overlay out anew, by another layout if one is named.
+        """Recompute all positions, switching to `layout` if it is given.
 
         Raises `LocalProtocolError` if there is no such layout.
         """
@@ -310,7 +308,7 @@ class Layouter:
             return self._arrange(self._graph(self._shown))
 
     def place_of_key(self, key: int) -> Place | None:
-        """Return where a key lies among the nodes as they stand, if ids say that."""
+        """Return a key's position in the current layout, if that is based on ids."""
         with self._lock:
             if self.layout is None or self._given:
                 return None
@@ -358,7 +356,7 @@ class Layouter:
         return found
 
     def _found(self, graph: Overlay, newcomers: list[str]) -> Places:
-        """Return places for newcomers as the layout would have it."""
+        """Return positions for new nodes that suit the current layout."""
         if self.layout == "id-circle":
             exact = id_circle(graph)
             return {name: exact[name] for name in newcomers}
@@ -375,11 +373,11 @@ class Layouter:
 
 
 def as_points(names: list[str], where: Mapping[str, Place]) -> Any:
-    """Return the places of `names` as an array; the middle for who has none."""
+    """Return the positions of `names` as an array; unknown nodes get the center."""
     return np.array([where.get(name, (0, 0)) for name in names], np.float32)
 
 
-# Places on a circle.
+# Positions on a circle.
 
 
 def id_order(graph: Overlay) -> Callable[[str], Any]:
@@ -388,10 +386,10 @@ def id_order(graph: Overlay) -> Callable[[str], Any]:
 
 
 def between(names: Iterable[str], key: Callable[[str], Any], places: Places) -> Places:
-    """Return places for newcomers, each half-way between its neighbors on the circle.
+    """Return positions for new nodes, each halfway between its neighbors on the circle.
 
-    `names`: the newcomers. `key`: sorts the nodes round the circle. `places`: where the
-    others are.
+    `names` are the new nodes, `key` sorts nodes around the circle, and `places` holds
+    the positions of the existing nodes.
     """
     there = sorted((key(name), turn_of(place)) for name, place in places.items())
     found = {}
@@ -404,20 +402,20 @@ def between(names: Iterable[str], key: Callable[[str], Any], places: Places) -> 
 
 
 def _gap(there: list[tuple[Any, float]], at: int) -> float:
-    """Return the middle, in turns, between those before and after a place in order."""
+    """Return the angle, in turns, halfway between the entries around index `at`."""
     before = there[at - 1][1] if there else 0.0
     after = there[at % len(there)][1] if there else 1.0
     return (before + ((after - before) % 1 or 1.0) / 2) % 1
 
 
 def on_circle(turn: float) -> Place:
-    """Return the point after a share of a turn, clockwise from the top; y is down."""
+    """Return the point at an angle in turns, clockwise from the top; y is down."""
     angle = 2 * pi * turn
     return sin(angle), -cos(angle)
 
 
 def turn_of(place: Place) -> float:
-    """Return after which share of a turn, clockwise from the top, a place is seen."""
+    """Return the angle of a position in turns, clockwise from the top."""
     return atan2(place[0], -place[1]) / (2 * pi) % 1
 
 
@@ -425,16 +423,16 @@ def _evenly(names: list[str]) -> Places:
     return {name: on_circle(i / len(names)) for i, name in enumerate(names)}
 
 
-# Places in trees and grids: layers from the root down, rings around it, rows.
+# Positions in trees (layered or radial) and in grids.
 #
-# A tree is what remains when each node keeps the one edge that leads to the root by
-# the fewest hops; further edges are drawn, and do not matter here.
+# Tree layouts use the breadth-first spanning tree from the root. Other edges are drawn
+# but do not affect the positions.
 
 EAGER = "eager"
-"""The kind of edges that make a broadcast's tree, where an overlay has such."""
+"""The edge kind that forms the broadcast tree, in overlays that have one."""
 
 BELOW = 1.07
-"""How far down a key stands: the deepest leaves are at 1, the legend begins at 1.1."""
+"""The y coordinate of a key: the deepest leaves are at 1, the legend begins at 1.1."""
 
 
 def prefix_place(graph: Overlay, key: int) -> Place | None:
@@ -450,8 +448,8 @@ def prefix_place(graph: Overlay, key: int) -> Place | None:
 def prefix_branches(graph: Overlay) -> tuple[tuple[Place, Place], ...]:
     """Return the branches of the tree whose leaves `prefix_tree` places.
 
-    From each prefix that ids share to the two longer ones they split into; what does
-    not split is one branch.
+    Branches lead from each shared prefix to the two longer prefixes that it splits
+    into. A chain of prefixes without a split is drawn as one branch.
     """
     ids, bits = sorted({id_of(graph, name) for name in graph}), id_bits(graph)
     if len(ids) < 2 or len(ids) < len(graph):
@@ -524,7 +522,7 @@ def find_grid(links: Links) -> dict[str, tuple[int, int]] | None:
     if not _is_grid(links, cells, width):
         return None
     second = sorted(links, key=natural)[1]
-    if cells[second][1] == 0:  # numbered row by row: then the next is to the right
+    if cells[second][1] == 0:  # numbered row by row: the second goes to the right
         return {name: (column, row) for name, (row, column) in cells.items()}
     return cells
 
@@ -541,7 +539,7 @@ def _is_grid(links: Links, cells: dict[str, tuple[int, int]], width: int) -> boo
 
 
 def links_of(graph: Overlay, kind: str | None = None) -> Links:
-    """Return who is linked to whom, directions aside; of one kind if said."""
+    """Return the overlay as an undirected graph, optionally of one edge kind."""
     links: Links = nx.Graph()
     links.add_nodes_from(graph)
     links.add_edges_from(
@@ -553,9 +551,9 @@ def links_of(graph: Overlay, kind: str | None = None) -> Links:
 
 
 def middle(links: Links) -> str:
-    """Return the node from which the farthest is nearest; the first of several.
+    """Return the center of the graph; ties are broken by name.
 
-    Exact in a tree: half-way along its longest path.
+    The result is exact for a tree: the midpoint of its longest path.
     """
     first = min(links, key=natural)
     end = _farthest(links, first)[-1]
@@ -565,7 +563,7 @@ def middle(links: Links) -> str:
 
 
 def _farthest(links: Links, start: str) -> list[str]:
-    """Return the way to the farthest node, the first by name of several."""
+    """Return the path to the farthest node; ties are broken by name."""
     parent, depth = {start: start}, {start: 0}
     for name, child in _edges(links, start):
         parent[child], depth[child] = name, depth[name] + 1
@@ -577,7 +575,7 @@ def _farthest(links: Links, start: str) -> list[str]:
 
 
 def _tidy(graph: Overlay) -> tuple[dict[str, float], dict[str, int]]:
-    """Return how far right each node stands, in leaves, and how deep."""
+    """Return each node's horizontal position, counted in leaves, and its depth."""
     has_eager = any(EAGER in data.get("kinds", ()) for *_, data in graph.edges.data())
     links = links_of(graph, EAGER if has_eager else None)
     across: dict[str, float] = {}
@@ -611,7 +609,7 @@ def _sorted(names: Iterable[str]) -> list[str]:
 def _spread(
     root: str, children: dict[str, list[str]], across: dict[str, float], leaves: int
 ) -> int:
-    """Give each leaf a place of its own, and a parent the middle of its children."""
+    """Give each leaf its own column, and center each parent over its children."""
     stack = [(root, False)]  # a path of a thousand nodes is too deep for recursion
     while stack:
         name, is_done = stack.pop()
@@ -627,16 +625,15 @@ def _spread(
     return leaves
 
 
-# What a picture is drawn from: a cluster, a scene or a graph, as one kind of graph.
+# Conversion of a cluster, a scene or a graph into one kind of graph for drawing.
 
 
 def overlay_of(shown: Any, is_bare: bool = False) -> Overlay:
-    """Return the graph of who knows whom.
+    """Return the directed overlay graph, in the format of `observe.overlay_graph`.
 
-    `shown`: a graph is returned as it is; do not change it. `is_bare`: whether the
-    edges of a scene may be left out, for speed. Returns networkx.DiGraph: as
-    `observe.overlay_graph` makes it. Unless it was a graph, nodes also have
-    `quantities`, out of a scene `role`, and a cluster's graph has `id_bits`.
+    If `shown` is a graph it is returned as is, so do not modify it. Otherwise nodes
+    also have `quantities`, a scene's nodes have `role`, and a cluster's graph has
+    `id_bits`. With `is_bare`, a scene's edges are left out for speed.
     """
     if isinstance(shown, Scene):
         return _scene_graph(shown, () if is_bare else shown.edges)
@@ -711,7 +708,7 @@ def natural(name: Any) -> tuple[Any, ...]:
 
 
 def pairs_of(graph: Overlay, names: list[str]) -> NDArray[np.int64]:
-    """Return the edges as two rows of numbers in `names`, each pair once."""
+    """Return the edges as two rows of indices into `names`, each pair once."""
     number = {name: i for i, name in enumerate(names)}
     pairs = {
         (min(a, b), max(a, b))
