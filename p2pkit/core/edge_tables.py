@@ -1,7 +1,7 @@
 """Graphs in tables: edge lists, adjacency lists and adjacency matrices.
 
 The same numbers can be any of the three, and a first row can be a header or an edge.
-A table is read only if its header, its content or the caller leaves one reading.
+A table is accepted only if its header, its content or an option rules out the rest.
 """
 
 # ruff: noqa: EM101, EM102, TRY003
@@ -40,7 +40,7 @@ ENDS = (
     ("parent", "child"), ("tail", "head"), ("local", "remote"), ("client", "server"),
     ("u", "v"), ("start", "end"),
 )  # fmt: skip
-"""Words in the titles of an edge's two ends, the more certain ones first."""
+"""Pairs of header words that name an edge's endpoints, most reliable first."""
 
 NODE = frozenset(
     {"node", "peer", "host", "id", "name", "ip", "addr", "address", "user", "vertex"}
@@ -66,7 +66,7 @@ Columns = Sequence[str | int]
 
 
 class Edges(NamedTuple):
-    """A graph as it was read: a description of its form, its nodes and its edges."""
+    """A parsed graph: a description of its input format, its nodes and its edges."""
 
     form: str
     names: list[str]
@@ -142,10 +142,10 @@ def edges_in_table(
     columns: Columns | None = None,
     header: bool | None = None,
 ) -> Edges:
-    """Read a graph from a table, or raise `FormatError` with the possible readings.
+    """Read a graph from a table; raise `FormatError` if the table is ambiguous.
 
-    `form`: ``edges``, ``adjacency`` or ``matrix``. `columns`: the two ends of an edge,
-    by title or position. `header`: whether the first row holds titles.
+    `form` is ``edges``, ``adjacency`` or ``matrix``. `columns` gives the endpoint
+    columns by title or position. `header` says whether the first row holds titles.
     """
     rows = table.rows
     if not rows:
@@ -171,7 +171,7 @@ def edges_in_table(
     a, b = ends or ((0, 1) if is_stated else _unnamed_ends(titles, rows))
     longer = [row for row in rows if titles and len(row.cells) > len(titles)]
     if longer and not any(isinstance(one, int) for one in columns or ()):
-        # The surplus may be weights at the end, but also row names in front.
+        # The extra cells may be trailing weights, or leading row names.
         has_index = len(_values(rows, 0)) == len(longer)
         if has_index or not all(_are_numbers(x.cells[len(titles) :]) for x in longer):
             raise FormatError(f"{longer[0]} has more values than the header; {FORMS}")
@@ -196,7 +196,7 @@ def edges_in_records(
 
 
 def ends_in(titles: Sequence[str]) -> tuple[int, int] | None:
-    """Return the two columns whose titles name the ends of an edge, if there are any.
+    """Return the two columns whose titles name an edge's endpoints, or None.
 
     Examples
     --------
@@ -220,7 +220,7 @@ def ends_in(titles: Sequence[str]) -> tuple[int, int] | None:
 
 
 def _neighbors_column(titles: Sequence[str]) -> int:
-    """Return the column that lists the neighbors of the one before it; 0 if none."""
+    """Return the neighbor-list column that follows a node column; 0 if none."""
     found = (c for c, title in enumerate(titles) if title.lower() in NEIGHBORS)
     column = next(found, 0)
     return column if column and NODE.issuperset(words_of(titles[column - 1])) else 0
@@ -280,7 +280,7 @@ def _header(
 
 
 def _may_be_names(row: Row, names: set[str]) -> bool:
-    """Whether titles such as ``node1`` and ``u`` look like the names below them."""
+    """Return whether titles such as ``node1`` or ``u`` resemble the names below."""
     own = row.cells[0]
     stem = own.rstrip("12abAB") if len(own) > 1 else ""
     is_letter = len(own) == 1 and own.isalpha()
@@ -311,7 +311,7 @@ def _values(rows: Sequence[Row], *columns: int) -> set[str]:
 
 
 def _is_size(first: Row, rest: Sequence[Row]) -> bool:
-    """Whether the first row gives the numbers of nodes and edges that follow."""
+    """Return whether the first row holds the node and edge counts of the rest."""
     if not 1 < len(first.cells) < 4 or first.cells[-1] != str(len(rest)):
         return False
     names = _values(rest, 0, 1)
@@ -328,9 +328,9 @@ def _is_size(first: Row, rest: Sequence[Row]) -> bool:
 
 
 def _unnamed_ends(titles: Sequence[str], rows: Sequence[Row]) -> tuple[int, int]:
-    """Return the ends of the edges in a table whose titles, if any, do not say."""
+    """Infer the endpoint columns of a table whose titles, if any, do not name them."""
     width = max((len(row.cells) for row in rows), default=0)
-    a = int(bool(titles) and titles[0] in ("", "Unnamed: 0"))  # the index of pandas
+    a = int(bool(titles) and titles[0] in ("", "Unnamed: 0"))  # a pandas index
     _pairs(rows, a, a + 1)
     first, second = _values(rows, a), _values(rows, a + 1)
     extra = {cell for row in rows for cell in row.cells[a + 2 :]} - MISSING
@@ -346,7 +346,7 @@ def _unnamed_ends(titles: Sequence[str], rows: Sequence[Row]) -> tuple[int, int]
     elif _are_numbers(extra) and (is_named or not all(map(str.isdecimal, third))):
         is_certain = is_linked or is_alike
     else:
-        # Further columns could hold nodes: neighbors, or the ends after an index.
+        # Extra columns could hold nodes: neighbors, or endpoints after an index.
         is_apart = extra.isdisjoint(first | second)
         repeats = any(len(set(row.cells)) < len(row.cells) for row in rows)
         if titles:
@@ -369,7 +369,7 @@ def _unnamed_ends(titles: Sequence[str], rows: Sequence[Row]) -> tuple[int, int]
 
 
 def _counts(rows: Sequence[Row], column: int) -> bool:
-    """Whether a column numbers the rows, from 0 or from 1."""
+    """Return whether a column numbers the rows, from 0 or from 1."""
     cells = [row.cell(column) for row in rows]
     return any(cells == [str(n + k) for n in range(len(rows))] for k in (0, 1))
 
@@ -394,7 +394,7 @@ def _name(cell: str) -> str:
 
 
 def _require_names(rows: Sequence[Row], pairs: Sequence[tuple[str, str]]) -> None:
-    """Refuse ends that are more likely something other than the name of a node."""
+    """Reject endpoints that are probably not node names."""
     names = {name for pair in pairs for name in pair}
     for row, pair in zip(rows, pairs, strict=True):
         for name in pair:
@@ -439,7 +439,7 @@ def _is_list(name: str, names: set[str]) -> bool:
 
 
 def _is_adjacency(rows: Sequence[Row]) -> bool:
-    """Whether each node begins one row, and the other cells can only be neighbors."""
+    """Return whether each node starts one row and the rest can only be neighbors."""
     lists = {row.cells[0]: set(row.cells[1:]) for row in rows}
     widths = {len(row.cells) for row in rows}
     if len(lists) < len(rows) or widths == {2}:
@@ -464,7 +464,7 @@ WORDS = re.compile(r"""'[^']*'|"[^"]*"|\S+""")
 
 
 def _lists(rows: Sequence[Row], column: int, *, is_last: bool) -> list[Row]:
-    """Return rows of a node and its neighbors, from a column that lists those."""
+    """Expand a neighbor-list column into rows of a node and its neighbors."""
     names = _values(rows, column - 1)
     found = []
     for row in rows:
@@ -492,7 +492,7 @@ def _matrix(rows: Sequence[Row], *, is_stated: bool) -> Edges | None:
     size = len(rows)
     is_labeled = size > 2 and side[1:] in (top, top[1:])
     is_labeled &= any(len(row.cells) > 1 for row in rows[1:])
-    if top[0].isdecimal():  # numbered labels count only above rows that are wider
+    if top[0].isdecimal():  # numeric labels count only above wider rows
         is_labeled &= all(len(row.cells) == len(top) + 1 for row in rows[1:])
     readings = (
         (is_labeled, side[1:], rows[1:], 1),
@@ -527,7 +527,7 @@ def _are_labels(cells: Sequence[str]) -> bool:
 def _entries(
     rows: Sequence[Row], start: int, size: int, *, must_look_so: bool = False
 ) -> list[list[float]] | None:
-    """Return the entries if they are numbers, and if asked, typical of a matrix."""
+    """Return the numeric entries, or None; optionally require a typical matrix."""
     body = []
     for row in rows:
         cells = [row.cell(start + column) for column in range(size)]

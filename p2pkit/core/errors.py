@@ -1,6 +1,6 @@
-"""Errors: sentences that say what happened, where, and what to do next.
+"""Exceptions. Each message says what failed, where, and what to do next.
 
-``definite`` is true where the thing that was asked for surely did not happen.
+``definite`` is true if the requested operation certainly did not take effect.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ class InvariantViolated(AssertionError):
 
 
 MOST_SHOWN = 100
-"""Characters of what somebody gave that a sentence repeats."""
+"""Maximum characters of a user's value that an error message quotes."""
 
 _SHORTENED = Repr()
 _SHORTENED.maxstring = _SHORTENED.maxother = _SHORTENED.maxlong = MOST_SHOWN

@@ -1,4 +1,4 @@
-"""Events: what a node reports. Pictures, oracles and graders read nothing else."""
+"""Events: what nodes report, and the only input of plots, oracles and graders."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class Event(msgspec.Struct, frozen=True, tag=True):
-    """Base of every event; its tag is the name of its class."""
+    """The base class of events; the tag is the class name."""
 
 
 class Joined(Event, frozen=True):
@@ -31,17 +31,17 @@ class Joined(Event, frozen=True):
 
 
 class Heard(Event, frozen=True):
-    """The node has heard of something: the base of all events that tell who told whom.
+    """The base class of events that report the receipt of a disseminated item.
 
     Parameters
     ----------
     what : bytes
-        Id of what it heard of, the same at every node.
+        Id of the item, the same at every node.
     sender : Address or None
-        The peer it came from; None where it began. All of these make the tree that
-        the news went.
+        The peer it came from; None at the origin. Together, the senders form the
+        dissemination tree.
     hops : int
-        Links it has crossed; 0 where it began, or where nobody counts.
+        Links it has crossed; 0 at the origin, or if the protocol does not count hops.
     """
 
     what: bytes
@@ -106,9 +106,9 @@ class Finished(Event, frozen=True):
 
 
 class NoSocketLeft(Event, frozen=True):
-    """A stream was refused because its node's process has all the sockets it may have.
+    """A stream was refused because the node's process reached its socket limit.
 
-    Told once a process; the counter of that name has the others.
+    Emitted once per process; further refusals only increment the drop counter.
     """
 
     why: str  # the limit, and what to do about it
@@ -144,11 +144,11 @@ class Crashed(Event, frozen=True):
 
 
 GIVEN = ("ctx", "config", "contacts")
-"""What every protocol has from the `__init__` of `core.Protocol`."""
+"""The attributes that the `__init__` of `core.Protocol` sets."""
 
 
 def _said(error: BaseException) -> str:
-    """Return an error's sentence; who forgot to begin like the base is told so."""
+    """Return an error's message, with a hint if ``super().__init__`` was not called."""
     if isinstance(error, AttributeError) and error.name in GIVEN:
         name = type(error.obj).__name__
         if hasattr(error.obj, "receive"):
@@ -160,11 +160,11 @@ def _said(error: BaseException) -> str:
 _KIT = os.path.dirname(os.path.dirname(__file__))
 _PYTHON = [sysconfig.get_path(one) for one in ("stdlib", "purelib", "platlib")]
 NOT_OWN = tuple(os.path.join(str(one), "") for one in (_KIT, *_PYTHON))
-"""Folders whose code is no user's own: the kit's, Python's, and what was installed."""
+"""Folders without user code: p2pkit, the standard library and site-packages."""
 
 
 def _own_line(error: BaseException) -> str:
-    """Return the user's last line in a traceback, and a package's line behind it."""
+    """Return a traceback's last user line, and the last library line below it."""
     frames = traceback.extract_tb(error.__traceback__)
     own = [one for one in frames if not one.filename.startswith(NOT_OWN)]
     lines = [_place(one, os.path.basename(one.filename)) for one in own[-1:]]
@@ -183,7 +183,7 @@ def _place(frame: traceback.FrameSummary, file: str) -> str:
 
 
 class Record(msgspec.Struct, frozen=True):
-    """An event with the place and time a driver gives it.
+    """An event with its timestamp and node, as added by the driver.
 
     Parameters
     ----------
@@ -200,7 +200,7 @@ class Record(msgspec.Struct, frozen=True):
     event: Event
 
 
-# Operations: what a public verb begins when it takes several round trips.
+# Operations: the result of a public method that takes several round trips.
 
 T = TypeVar("T")
 
@@ -220,7 +220,7 @@ class Operation(Generic[T]):
         When it began, in seconds of the run.
     """
 
-    steps: tuple[Step, ...] = ()  # the trace; whoever steps it fills it in
+    steps: tuple[Step, ...] = ()  # its requests; filled in by the protocol
 
     def __init__(
         self, verb: str, target: int = 0, number: int = 0, began_s: float = 0.0
@@ -261,21 +261,21 @@ class Operation(Generic[T]):
             self.finish(None)  # type: ignore[arg-type]  # `result` raises the error
 
     def then(self, call: Callable[[Operation[T]], object]) -> None:
-        """Call `call` with this operation when it has ended, at once if it has."""
+        """Call `call` with this operation once it is done; immediately if it is."""
         if self.done:
             call(self)
         else:
             self._then += (call,)
 
     def event(self) -> Finished:
-        """Return the closing event, for the node to emit."""
+        """Return the `Finished` event for the node to emit."""
         ok, why = self.error is None, str(self.error or "")
         return Finished(
             self.number, self.verb, self.target, ok, self.began_s, self.steps, why
         )
 
 
-# Delivery: what protocols that carry news to many have in common.
+# Delivery: what broadcast and publish/subscribe protocols share.
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -285,13 +285,13 @@ ID_BYTES = 16
 
 
 class Delivered(Heard, frozen=True):
-    """A node has got a message that was meant for it, for the first time.
+    """A message was delivered to an intended recipient for the first time.
 
     Parameters
     ----------
     topic : str
-        What it is about; empty where everything goes to everybody. The message's id,
-        see `message_id`, is `what` the node heard of.
+        The message's topic; empty for a broadcast to all nodes. The inherited `what`
+        holds the message's id, see `message_id`.
     """
 
     topic: str = ""
@@ -300,7 +300,7 @@ class Delivered(Heard, frozen=True):
 def message_id(topic: str, nonce: bytes, payload: bytes) -> bytes:
     """Return the id of a message: 16 bytes that bind topic, nonce and payload.
 
-    Nobody sends an id beside its payload, so nobody can send one under a false id.
+    Receivers compute the id themselves, so a payload cannot be sent under a false id.
 
     Examples
     --------
@@ -315,9 +315,9 @@ def message_id(topic: str, nonce: bytes, payload: bytes) -> bytes:
 
 
 class Recent(OrderedDict[K, V]):
-    """A dictionary of at most `limit` entries: the oldest makes room for the newest.
+    """A dictionary of at most `limit` entries: when full, it evicts the oldest.
 
-    To find the oldest of an ordinary dictionary takes the longer the more have gone.
+    In a plain dict, finding the oldest key gets slower with every deletion.
 
     Examples
     --------
@@ -333,7 +333,7 @@ class Recent(OrderedDict[K, V]):
         self.limit = limit
 
     def put(self, key: K, value: V) -> None:
-        """Set an entry; one that is new may push the oldest out."""
+        """Set an entry, evicting the oldest if the key is new and the dict is full."""
         if len(self) >= self.limit and key not in self:
             self.popitem(last=False)
         self[key] = value
@@ -352,10 +352,10 @@ def require_payload(payload: bytes, most: int) -> None:
         raise LocalProtocolError(reason)
 
 
-# Traces: all events of a run, in order, bounded, comparable to the byte.
+# Traces: a bounded, ordered log of a run's events, comparable byte for byte.
 
 _encode = msgspec.msgpack.Encoder(order="deterministic").encode
-_WIDE = 1  # msgpack extension type of a whole number beyond 64 bits
+_WIDE = 1  # msgpack extension type for integers beyond 64 bits
 
 
 class Trace:
@@ -470,7 +470,7 @@ def _redefines(new: object, old: type) -> bool:
 
 
 def row(record: Record) -> dict[str, Any]:
-    """Return one record as the row of a table; steps as their number."""
+    """Return a record as a table row; ``steps`` is replaced by its length."""
     fields = {"at_s": record.at_s, "node": record.node}
     fields["event"] = type(record.event).__name__
     for name in record.event.__struct_fields__:
@@ -480,10 +480,10 @@ def row(record: Record) -> dict[str, Any]:
 
 
 def canonical(value: Any) -> bytes:
-    """Return the one msgpack encoding of a record, an event, or plain data.
+    """Return the canonical msgpack encoding of a record, an event, or plain data.
 
-    A struct becomes an array of its class name and its fields; a number beyond 64
-    bits, which msgpack does not have, an extension of its big-endian bytes.
+    A struct becomes an array of its class name and fields. An integer beyond 64 bits,
+    which msgpack lacks, becomes an extension that holds its big-endian bytes.
     """
     return _encode(_plain(value))
 
@@ -506,10 +506,10 @@ def _plain(value: Any) -> Any:
 def _number(value: int) -> Any:
     if -(2**63) <= value < 2**64:
         return value
-    length = (value.bit_length() + 8) // 8  # room for the sign
+    length = (value.bit_length() + 8) // 8  # includes a sign bit
     return msgspec.msgpack.Ext(_WIDE, value.to_bytes(length, "big", signed=True))
 
 
 def wide_number(_: int, data: memoryview) -> int:
-    """Return the number in an extension that `canonical` wrote, for a decoder."""
+    """Decode a big integer that `canonical` wrote; a msgpack ``ext_hook``."""
     return int.from_bytes(data, "big", signed=True)

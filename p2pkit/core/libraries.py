@@ -1,4 +1,4 @@
-"""Libraries behind one door each: extras, bencoding, signatures."""
+"""Wrappers around third-party libraries: optional extras, bencoding, cryptography."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ import bencode2
 
 from p2pkit.core.errors import RemoteProtocolError
 
-# Extras: packages that are loaded when asked for, or named in a sentence.
+# Extras: optional dependencies, imported on demand.
 
 
 def install_line(extra: str) -> str:
-    """Return what to type to install an extra, in a checkout or elsewhere."""
+    """Return the pip command that installs an extra, in a checkout or elsewhere."""
     checkout = Path(__file__).resolve().parents[2]
     if (checkout / "pyproject.toml").is_file():
         return f'python -m pip install -e ".[{extra}]" in the folder of p2pkit'
@@ -23,11 +23,11 @@ def install_line(extra: str) -> str:
 
 
 def load(module: str, extra: str) -> Any:
-    """Import a package that an extra brings.
+    """Import an optional dependency.
 
-    `module`: what to import, such as ``pandas`` or ``pyvis.network``. `extra`: the
-    extra of p2pkit that brings it, such as ``view``. Raises `ModuleNotFoundError` if it
-    is missing; the sentence says how to install it.
+    `module` is a name such as ``pandas`` or ``pyvis.network``, and `extra` the p2pkit
+    extra that provides it, such as ``view``. If it is missing, raises
+    `ModuleNotFoundError` with installation instructions.
     """
     try:
         return import_module(module)
@@ -41,21 +41,21 @@ def load(module: str, extra: str) -> Any:
         raise ModuleNotFoundError(reason, name=error.name) from error
 
 
-# Bencoding, the notation of BitTorrent. `bencode2` is strict: it refuses unsorted and
+# Bencoding, BitTorrent's encoding. `bencode2` is strict: it rejects unsorted and
 # repeated keys, leading zeros and trailing bytes, so each value has exactly one
 # encoding and can be hashed and signed.
 
 Bencodable = bytes | int | list["Bencodable"] | dict[bytes, "Bencodable"]
-"""What bencoding can say: bytes, whole numbers, lists, dictionaries by bytes."""
+"""The values that can be bencoded: bytes, integers, lists, dicts with bytes keys."""
 
 bencode = bencode2.bencode
 
 bdecode_checked = bencode2.bdecode
-"""For bytes that were read by `bdecode` before, or written here."""
+"""Decodes trusted bytes: already validated by `bdecode`, or encoded locally."""
 
 
 def bdecode(data: bytes) -> Any:
-    """Return the value in `data`.
+    """Decode untrusted bencoded data.
 
     Raises `RemoteProtocolError` if the bytes are not exactly one bencoded value.
     """
@@ -66,32 +66,32 @@ def bdecode(data: bytes) -> Any:
 
 
 def siphash(key: bytes, data: bytes) -> bytes:
-    """Return the 8 bytes of SipHash-2-4 under a key of 16."""
+    """Return the 8-byte SipHash-2-4 of `data` under a 16-byte key."""
     digest: bytes = import_module("siphash24").siphash24(data, key=key).digest()
     return digest
 
 
-# Signatures and RC4: the one door to the `cryptography` library.
+# Signatures and RC4: wrappers around the `cryptography` library.
 #
-# The library is loaded on first use: a node that signs nothing need not carry it.
+# It is imported on first use, so nodes that sign nothing do not pay for it.
 
 
 def public_key(secret: bytes) -> bytes:
-    """Return the 32-byte public key of a 32-byte secret."""
+    """Return the 32-byte Ed25519 public key of a 32-byte secret."""
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
     return Ed25519PrivateKey.from_private_bytes(secret).public_key().public_bytes_raw()
 
 
 def sign(secret: bytes, data: bytes) -> bytes:
-    """Return the 64-byte signature of `data` under a 32-byte secret."""
+    """Return the 64-byte Ed25519 signature of `data` under a 32-byte secret."""
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
     return Ed25519PrivateKey.from_private_bytes(secret).sign(data)
 
 
 def verify(public: bytes, signature: bytes, data: bytes) -> bool:
-    """Tell whether `signature` is that of `data` under a 32-byte public key."""
+    """Return whether an Ed25519 signature of `data` is valid for a 32-byte key."""
     from cryptography.exceptions import InvalidSignature
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
@@ -115,7 +115,7 @@ def ecdsa_public_key(secret: bytes) -> bytes:
 
 
 def ecdsa_sign(secret: bytes, digest: bytes) -> bytes:
-    """Return a DER signature: the same each time (RFC 6979), with the lower s."""
+    """Return a deterministic (RFC 6979), low-s ECDSA signature in DER."""
     from cryptography.hazmat.primitives.asymmetric import ec, utils
     from cryptography.hazmat.primitives.hashes import SHA256
 
@@ -126,7 +126,7 @@ def ecdsa_sign(secret: bytes, digest: bytes) -> bytes:
 
 
 def ecdsa_verify(public: bytes, signature: bytes, digest: bytes) -> bool:
-    """Tell whether `signature` is that of a 32-byte digest under a secp256k1 key."""
+    """Return whether a signature of a 32-byte digest is valid for a secp256k1 key."""
     from cryptography.exceptions import InvalidSignature
     from cryptography.hazmat.primitives.asymmetric import ec, utils
     from cryptography.hazmat.primitives.hashes import SHA256
@@ -140,9 +140,9 @@ def ecdsa_verify(public: bytes, signature: bytes, digest: bytes) -> bool:
 
 
 def rc4(key: bytes) -> Callable[[bytes], bytes]:
-    """Return what encrypts a stream, or decrypts it, piece after piece.
+    """Return a function that encrypts or decrypts a stream with RC4, chunk by chunk.
 
-    The first 1,024 bytes that would tell of the key are left out, as BitTorrent does.
+    As in BitTorrent, the first 1,024 keystream bytes are dropped: they leak the key.
     """
     from cryptography.hazmat.decrepit.ciphers.algorithms import ARC4
     from cryptography.hazmat.primitives.ciphers import Cipher

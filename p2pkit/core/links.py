@@ -1,9 +1,9 @@
-"""Links: the streams of one node, by the address at which each peer listens.
+"""Links: a node's streams, indexed by each peer's listening address.
 
-Whoever opens a stream comes from a port that the system chose, so a peer that accepts
-it knows the host and not where to call back. The first message on a stream says so:
-`Hello` carries the port alone. The host is the stream's own, so nobody can speak in
-the name of another host.
+An incoming stream comes from an ephemeral port, so the accepting node knows the peer's
+host but not its listening port. The first message on a stream, `Hello`, carries that
+port. The host is taken from the stream itself, so a peer cannot impersonate another
+host.
 """
 
 from __future__ import annotations
@@ -20,30 +20,30 @@ from p2pkit.core.errors import RemoteProtocolError
 from p2pkit.core.message import Message
 
 MAX_STRANGERS = 32
-"""Streams that have not said hello yet, of peers that nobody told us to expect; one
-more, and the oldest is closed."""
+"""Maximum incoming streams awaiting their `Hello`, unless raised by `Links.expect`;
+beyond it the oldest is closed."""
 
 MAX_WAITING = 16
-"""Messages that wait for one link to open; what comes after is let go."""
+"""Maximum messages queued while a link opens; further ones are dropped."""
 
 TWIN_S = 1.0
-"""How long a link's second stream may outlast the first: a peer that closes both may
-have its last words on either."""
+"""Grace period for a link's second stream after the first has closed: a peer that
+closes both may have sent its last messages on either."""
 
 
 class Hello(Message, frozen=True):
-    """First on a stream: the port at which whoever opened it listens."""
+    """The first message on a stream: the initiator's listening port."""
 
     port: Annotated[int, Meta(ge=1, le=65_535)]
 
 
 class Links:
-    """The links of one node: it hands them its streams' news and is told of peers.
+    """A node's connection manager: turns stream events into per-peer callbacks.
 
-    `ctx`: the node's driver. `on_down`: called with a peer's address when it cannot be
-    reached, has closed, or died. Not called for what we close ourselves. `limit`: peers
-    linked at most through streams of theirs; further ones are turned away. `on_up`:
-    called with a peer's address when it can be sent to.
+    `ctx` is the node's context. `on_up` is called with a peer's address once messages
+    can be sent to it, and `on_down` when the peer is unreachable, has closed the link
+    or has died, but not after a local `close`. Once `limit` peers are linked, incoming
+    streams from further peers are rejected.
     """
 
     def __init__(
@@ -58,9 +58,9 @@ class Links:
         self._streams: dict[Address, list[Address]] = {}  # by peer; at most two
         self._peers: dict[Address, Address] = {}  # by stream
         self._strangers: dict[Address, None] = {}
-        self._waiting: dict[Address, list[Any]] = {}  # by peer whose link is to open
-        self._dialing: set[Address] = set()  # streams of ours that are not yet there
-        self._closing: set[Address] = set()  # streams of ours that are not yet gone
+        self._waiting: dict[Address, list[Any]] = {}  # queued while a link opens
+        self._dialing: set[Address] = set()  # outgoing streams still connecting
+        self._closing: set[Address] = set()  # outgoing streams still closing
         self._seen_idle: set[Address] = set()
 
     def __contains__(self, peer: Address) -> bool:
@@ -73,7 +73,7 @@ class Links:
         return iter(list(self._streams))
 
     def expect(self, peers: int) -> None:
-        """Have room for so many peers, though all may come at once."""
+        """Raise the limits so that this many peers can connect simultaneously."""
         self.limit, self.at_once = max(self.limit, peers), max(self.at_once, peers)
 
     def open(self, peer: Address) -> None:
@@ -85,7 +85,7 @@ class Links:
             self._dial(peer)
 
     def send(self, peer: Address, message: Any) -> None:
-        """Send one message, opening a link first where there is none."""
+        """Send one message, opening a link first if necessary."""
         if peer in self._streams:
             self.ctx.send(self._streams[peer][0], message)
             return
@@ -94,7 +94,7 @@ class Links:
             self._waiting[peer].append(message)
 
     def close(self, peer: Address) -> None:
-        """Close a link when what was sent has gone; nobody here is told."""
+        """Close a link after its sent data is flushed; `on_down` is not called."""
         self._waiting.pop(peer, None)
         for stream in self._streams.pop(peer, ()):
             del self._peers[stream]
@@ -103,7 +103,7 @@ class Links:
             self.ctx.close(stream)
 
     def close_idle(self, keep: Container[Address]) -> None:
-        """Close the links not in `keep` that the last call saw already."""
+        """Close the links that are not in `keep` and were idle at the last call too."""
         idle = [peer for peer in self if peer not in keep]
         for peer in idle:
             if peer in self._seen_idle:
@@ -117,7 +117,7 @@ class Links:
         self._waiting.clear()
 
     def on_connected(self, stream: Address) -> None:
-        """Take a stream up: ours, or one that has yet to say whose it is."""
+        """Handle a new stream: an outgoing one, or an incoming one awaiting `Hello`."""
         if stream not in self._dialing:
             self._strangers[stream] = None
             if len(self._strangers) > self.at_once:
@@ -127,12 +127,12 @@ class Links:
         if stream in self._waiting or stream in self._streams:
             self.ctx.send(stream, Hello(self.ctx.me.address[1]))
             self._add(stream, stream)
-        else:  # we closed the link before it was there
+        else:  # we closed the link while it was connecting
             self._closing.add(stream)
             self.ctx.close(stream)
 
     def on_closed(self, stream: Address) -> None:
-        """Hear that a stream is gone, or never came to be."""
+        """Handle a stream that was closed or failed to connect."""
         self._strangers.pop(stream, None)
         peer = self._peers.pop(stream, None)
         if peer is not None:
@@ -147,16 +147,16 @@ class Links:
                 self._on_down(stream)
 
     def sender(self, stream: Address, message: Any) -> Address | None:
-        """Return which peer a message is from; None for a hello, which ends here.
+        """Return the peer that sent a message; None for a `Hello`, which is consumed.
 
-        Raises `RemoteProtocolError` if the stream has not said hello, says it twice, or
-        is one too many.
+        Raises `RemoteProtocolError` if `Hello` is missing or repeated, or if the stream
+        exceeds the link limit.
         """
         peer = self._peers.get(stream)
         if not isinstance(message, Hello):
             if peer is None and stream in self._strangers:
                 self._turn_away(stream, "no hello")
-            return peer  # None as well for what arrives while a stream closes
+            return peer  # also None for messages on a closing stream
         if peer is not None:
             raise RemoteProtocolError("hello twice")  # noqa: EM101, TRY003
         if stream in self._strangers:
@@ -170,7 +170,7 @@ class Links:
             self._turn_away(stream, "too many links")
         del self._strangers[stream]
         for older in [one for one in self._streams.get(peer, ()) if one != peer]:
-            # A peer has one stream of its own: it started again, or means mischief.
+            # A second incoming stream: the peer restarted, or is malicious.
             self._streams[peer].remove(older)
             del self._peers[older]
             self.ctx.close(older)
@@ -185,7 +185,7 @@ class Links:
             self.ctx.after(TWIN_S, partial(self._on_half, peer, self._streams[peer]))
 
     def _on_half(self, peer: Address, streams: list[Address]) -> None:
-        """End a link that has lost one of its two streams, and messages with it."""
+        """Close a link that lost one of its two streams, and perhaps messages too."""
         if self._streams.get(peer) is streams:
             self.close(peer)
             self._on_down(peer)

@@ -17,13 +17,13 @@ from p2pkit.core.errors import FrameTooLarge, LocalProtocolError, RemoteProtocol
 
 
 class Message(msgspec.Struct, frozen=True, tag=True):
-    """Base of every message: immutable, typed, its tag the name of its class."""
+    """The base class of messages: immutable, typed, and tagged by class name."""
 
 
 class Codec(Protocol):
-    """Turns messages into bytes and back; each protocol names its own.
+    """Encodes and decodes messages; each protocol declares its own codec.
 
-    `max_bytes` bounds one message on the wire, in bytes.
+    `max_bytes` is the maximum size of one encoded message.
     """
 
     max_bytes: int
@@ -149,19 +149,19 @@ class MsgpackCodec:
             raise RemoteProtocolError("not one of our messages") from error  # noqa: EM101, TRY003
 
 
-# Framing: how a stream of bytes is cut into messages.
+# Framing: how a byte stream is split into messages.
 
 
 class Framing(Protocol):
-    """Cuts a stream into messages; protocols on streams name their own.
+    """Splits a byte stream into messages; a stream protocol may declare its own.
 
-    Drivers call `start` for each stream, and `wrap` and `split` of what it returns.
-    One whose `split` returns each frame just as `wrap` did may say ``keeps_frames =
-    True``, which spares virtual time the cutting.
+    Drivers call `start` for each stream, then `wrap` and `split` on the result. If
+    `split` returns each frame exactly as `wrap` produced it, the class may set
+    ``keeps_frames = True``, which lets the simulator skip splitting.
     """
 
     def start(self) -> Framing:
-        """Return what cuts one stream: itself, if it remembers nothing of a stream."""
+        """Return the framing for one new stream; `self` if it is stateless."""
         ...
 
     def wrap(self, payload: bytes) -> bytes:
@@ -169,7 +169,7 @@ class Framing(Protocol):
         ...
 
     def split(self, buffer: bytearray) -> list[bytes]:
-        """Take the complete messages off the front of `buffer`.
+        """Remove and return the complete messages at the front of `buffer`.
 
         Raises
         ------
@@ -180,12 +180,12 @@ class Framing(Protocol):
 
 
 class LengthPrefix:
-    """Each message follows its length, four bytes in network order.
+    """Prefixes each message with its length, as four big-endian bytes.
 
     Parameters
     ----------
     max_bytes : int
-        Longest message in bytes; a peer that announces more is disconnected.
+        Maximum message size; a peer that announces more is disconnected.
 
     Examples
     --------
@@ -199,15 +199,15 @@ class LengthPrefix:
         self.max_bytes = max_bytes
 
     def start(self) -> Self:
-        """Return this framing: every stream is cut alike."""
+        """Return `self`: this framing is stateless."""
         return self
 
     def wrap(self, payload: bytes) -> bytes:
-        """Return the length and the payload."""
+        """Return the payload prefixed with its length."""
         return struct.pack("!I", len(payload)) + payload
 
     def split(self, buffer: bytearray) -> list[bytes]:
-        """Take the complete messages off the front of `buffer`."""
+        """Remove and return the complete messages at the front of `buffer`."""
         messages, start = [], 0
         while len(buffer) - start >= 4:
             (length,) = struct.unpack_from("!I", buffer, start)

@@ -1,9 +1,9 @@
-"""Requests: transaction ids, resends, deadlines and late replies, for every protocol.
+"""Requests over datagrams: transaction ids, retransmission and timeouts.
 
-A datagram may be lost, so a request is sent again every `resend_s` until `timeout_s`
-has passed. The first resend tells the asker that the peer is *slow*: whoever keeps a
-number of requests in flight may then spend that slot on another peer. A reply to any
-of the sends still counts until the deadline.
+A datagram may be lost, so a request is retransmitted every `resend_s` until `timeout_s`
+has passed. The first retransmission marks the peer as *slow*, so a caller that limits
+its requests in flight can give that slot to another peer. A reply to any transmission
+is accepted until the deadline.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from p2pkit.core.context import Context, Timer
 
 
 class Pending(Struct):
-    """One request that waits for its reply."""
+    """A request awaiting its reply."""
 
     to: Address
     message: Any
@@ -49,8 +49,8 @@ class Requests:
         self.ctx, self.limit = ctx, limit
         self.resend_s, self.timeout_s = resend_s, timeout_s
         self._pending: dict[bytes, Pending] = {}
-        # Every request waits equally long for its next send, so a queue is in order
-        # of time, and one timer for its head serves all.
+        # All requests share one retransmission interval, so a FIFO queue stays sorted
+        # by time and needs only one timer, for its head.
         self._due: deque[tuple[float, bytes]] = deque()
         self._timer: Timer | None = None
 
@@ -120,7 +120,7 @@ class Requests:
     def _on_due(self) -> None:
         self._timer = None
         now, due = self.ctx.now(), self._due
-        # A timer may ring a little early; what is due within a millisecond is due.
+        # A timer may fire slightly early, so allow a millisecond of tolerance.
         while due and due[0][0] <= now + 1e-3:
             tid = due.popleft()[1]
             pending = self._pending.get(tid)

@@ -1,4 +1,4 @@
-"""Text tables as people save them: decoding, separators, comments and quoting.
+"""Parsing of text tables: decoding, separators, comments and quoting.
 
 The readers of topologies and churn traces build on this. It splits text into cells and
 leaves their meaning, including which row is the header, to those readers.
@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 from p2pkit.core.errors import P2PError
 
 MAX_ROWS, MAX_CELLS, MAX_LINE_LENGTH = 500_000, 3_000_000, 2_000_000
-"""Largest table that is read."""
+"""Size limits of a table."""
 
 
 class FormatError(P2PError, ValueError):
@@ -26,7 +26,7 @@ class FormatError(P2PError, ValueError):
 
 
 MARKS = (
-    # Longer ones first: the mark of UTF-32 begins with that of UTF-16.
+    # Longer ones first: the UTF-32 BOM begins with the UTF-16 BOM.
     (codecs.BOM_UTF32_LE, "utf-32"),
     (codecs.BOM_UTF32_BE, "utf-32"),
     (codecs.BOM_UTF8, "utf-8-sig"),
@@ -41,7 +41,7 @@ def decoded(data: bytes) -> str | None:
     named = next((name for mark, name in MARKS if data.startswith(mark)), "")
     halves = (data[0:200:2], data[1:200:2])
     if not named and len(data) > 1 and len(data) % 2 == 0:
-        # UTF-16 without a mark: every other byte of Latin text is zero.
+        # UTF-16 without a BOM: every other byte of Latin text is zero.
         zeros = [half.count(0) > len(half) / 2 for half in halves]
         named = {(True, False): "utf-16-be", (False, True): "utf-16-le"}.get(
             (zeros[0], zeros[1]), ""
@@ -56,7 +56,7 @@ PACKERS = {
     b"PK\3\4": "zip", b"BZh": "bzip2", b"7z\xbc\xaf": "7-Zip", b"\xfd7zX": "xz",
     b"(\xb5/\xfd": "zstd", b'\4"M\x18': "lz4",
 }  # fmt: skip
-"""Magic numbers of the compressed formats that are not read; gzip is."""
+"""Magic numbers of unsupported compression formats; gzip is supported."""
 
 TAR_AT, TAR = 257, b"ustar"
 
@@ -75,7 +75,7 @@ def packer_of(data: bytes) -> str:
 
 
 def with_new_lines(text: str) -> str:
-    """Return a text with the line ends of Unix, whatever system it comes from."""
+    """Convert all line endings to Unix style."""
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
@@ -175,7 +175,7 @@ def require_size(rows: int, cells: int) -> None:
 
 
 def require_distinct(names: Iterable[str], option: str) -> None:
-    """Refuse names that differ only as typing slips do; `option` allows them."""
+    """Reject names that differ only like typos; `option` is the way to allow them."""
     seen: dict[str, str] = {}
     for name in names:
         key = unicodedata.normalize("NFKC", name).casefold().rstrip(".")
@@ -187,7 +187,7 @@ def require_distinct(names: Iterable[str], option: str) -> None:
 
 
 def number_in(cell: str) -> float | None:
-    """Return the number in a cell, which may have a decimal comma; None if not."""
+    """Parse a cell as a number, allowing a decimal comma; None if it is not one."""
     try:
         return None if "_" in cell else float(cell.replace(",", "."))
     except ValueError:
@@ -291,7 +291,7 @@ def _trimmed(cells: list[str]) -> tuple[str, ...]:
 
 
 def _require_no_names(comments: Sequence[Row], rows: Sequence[Row]) -> None:
-    """Refuse to skip a line as a comment in a table whose names begin with ``#``."""
+    """Reject a comment line that could be a row whose name begins with ``#``."""
     for one in comments:
         if one.line > rows[0].line and len(one.cells) == len(rows[-1].cells):
             raise FormatError(

@@ -1,7 +1,7 @@
-"""Topologies: who is linked to whom at the start, as seeded lists of pairs.
+"""Topologies: generators of the initial overlay graph, as edge lists.
 
-Nodes are numbers from 0; each link is given once, as ``(a, b)`` with ``a < b``, and
-lists are sorted, so the same arguments give the same list everywhere.
+Nodes are numbered from 0. Each link appears once, as ``(a, b)`` with ``a < b``, and
+lists are sorted, so the same arguments and seed give the same list on any platform.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def complete(n: int) -> Links:
 
 
 def tree(n: int, branching: int = 2) -> Links:
-    """Link each node but 0 to its parent, in a tree filled level by level.
+    """Link each node except 0 to its parent, in a tree filled level by level.
 
     Examples
     --------
@@ -48,7 +48,7 @@ def tree(n: int, branching: int = 2) -> Links:
 
 
 def grid(rows: int, columns: int) -> Links:
-    """Link each node to those right of it and below it; numbered row by row.
+    """Link each node to its right and lower neighbor; nodes are numbered by row.
 
     Examples
     --------
@@ -76,9 +76,9 @@ def erdos_renyi(n: int, odds: float, seed: int | str) -> Links:
     References
     ----------
     .. [1] E. N. Gilbert, "Random Graphs", Ann. Math. Statist. 30 (1959): the
-       variant called G(n, p), which Erdos and Renyi's name stands for today.
+       variant called G(n, p), now usually named after Erdos and Renyi.
     .. [2] V. Batagelj, U. Brandes, "Efficient generation of large random networks",
-       Phys. Rev. E 71 (2005): a draw for each link, and none for each pair.
+       Phys. Rev. E 71 (2005): one random draw per link instead of per pair.
     """
     if not 0 <= odds <= 1:
         message = f"odds must be a probability from 0 to 1, not {odds}"
@@ -88,9 +88,9 @@ def erdos_renyi(n: int, odds: float, seed: int | str) -> Links:
 
 
 def regular(n: int, degree: int, seed: int | str) -> Links:
-    """Link each node to exactly `degree` others, at random.
+    """Return a random regular graph: each node has exactly `degree` links.
 
-    Starts from nodes linked to their nearest on a ring, and swaps the ends of
+    Starts from a ring lattice, and swaps the ends of
     randomly chosen pairs of links, ten times as often as there are links.
 
     Raises
@@ -175,7 +175,7 @@ def barabasi_albert(n: int, links: int, seed: int | str) -> Links:
         raise ValueError(message)
     rng = random.Random(f"{seed}/barabasi-albert")
     made = complete(links + 1)
-    ends = [end for link in made for end in link]  # each node as often as it is linked
+    ends = [end for link in made for end in link]  # each node appears once per link
     for new in range(links + 1, n):
         chosen: dict[int, None] = {}  # a dict, for its order
         while len(chosen) < links:
@@ -188,10 +188,10 @@ def barabasi_albert(n: int, links: int, seed: int | str) -> Links:
 def plrg(n: int, exponent: float, most: int, seed: int | str) -> Links:
     """Return a power-law random graph.
 
-    The node of rank i wants ``most / i ** (1 / (exponent - 1))`` links, and at least
-    one, so the share of nodes with d links falls like ``d ** -exponent``. All ends of
-    links are then paired at random; what pairs a node with itself, or two nodes
-    twice, is left out, so hubs get a little less than they want.
+    The node of rank i has a target of ``most / i ** (1 / (exponent - 1))`` links, and
+    at least one, so the share of nodes with d links falls like ``d ** -exponent``. The
+    half-edges are then paired at random. Self-loops and duplicate links are dropped, so
+    hubs fall slightly short of their target.
 
     Parameters
     ----------
@@ -261,7 +261,7 @@ def parts(linked: Mapping[int, Sequence[int]]) -> Iterator[set[int]]:
 
 
 def _chosen(n: int, odds: float, rng: random.Random) -> Iterator[int]:
-    """Yield which of all pairs are linked, as numbers: a gap a draw, not a pair."""
+    """Yield the indexes of the linked pairs, drawing the gaps between them."""
     pairs = n * (n - 1) // 2
     if odds in (0, 1):
         yield from range(pairs if odds else 0)
@@ -276,16 +276,16 @@ def _chosen(n: int, odds: float, rng: random.Random) -> Iterator[int]:
 
 
 def _pair(number: int) -> tuple[int, int]:
-    """Return the pair of this number: (0, 1), (0, 2), (1, 2), (0, 3) and so on."""
+    """Return the pair with this index in the order (0, 1), (0, 2), (1, 2), (0, 3)."""
     b = (1 + isqrt(8 * number + 1)) // 2
     return number - b * (b - 1) // 2, b
 
 
 def _link_anew(near: int, far: int, linked: list[set[int]], rng: random.Random) -> None:
-    """Link a node to one that it is not linked to; the caller knows there is one."""
+    """Link `near` to a random non-neighbor other than `far`; one must exist."""
     taken = sorted({near, far, *linked[near]})
     end = rng.randrange(len(linked) - len(taken))
-    for one in taken:  # the end-th of all that are free
+    for one in taken:  # skip the excluded nodes
         end += one <= end
     linked[near].add(end)
     linked[end].add(near)

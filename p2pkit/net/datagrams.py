@@ -1,7 +1,7 @@
-"""Datagrams: UDP on a plain non-blocking socket, read in batches.
+"""The UDP transport: a plain non-blocking socket, read in batches.
 
-Against asyncio's own datagram transport this costs a third a datagram, and with
-uvloop's it is level; so it serves on either loop.
+Per datagram, this costs a third as much as asyncio's datagram transport and the same as
+uvloop's, so it is used on both loops.
 """
 
 from __future__ import annotations
@@ -37,19 +37,19 @@ if TYPE_CHECKING:
     from p2pkit.net.network import Network
 
 BATCH = 32
-"""Datagrams that one node reads before others have their turn."""
+"""Maximum datagrams that one node reads per event loop iteration."""
 
 SINGLY_S = 0.05
-"""How long a node that had little to read takes one datagram a turn. Short beside any
-time-out: after a stall, all answers must be read before the timers ring."""
+"""How long a lightly loaded node reads only one datagram per loop iteration. Shorter
+than any timeout: after a stall, all replies must be read before the timers fire."""
 
 MAX_DELAYED = 262_144
-"""Datagrams of one network that a fault plan may delay at a time."""
+"""Maximum datagrams per network that a fault plan may delay at one time."""
 
 ALIVE = NodeState.ALIVE
 
 WSAEMSGSIZE = 10_040
-"""Windows: a datagram was longer than what was asked for."""
+"""The Windows error for a datagram that is longer than the read buffer."""
 
 _SEND_ERRORS = {
     errno.EAGAIN: "send buffer full",
@@ -59,14 +59,14 @@ _SEND_ERRORS = {
 
 
 class DatagramNode(NetNode):
-    """One node on a UDP socket.
+    """A node on a UDP socket.
 
-    What a fault plan delays has left its node: it arrives although the node ends
-    meanwhile. So the socket stays, deaf, until the last such datagram is sent or the
-    address is wanted again. A host process that is killed takes them with it.
+    A datagram that the fault plan delays counts as sent, and arrives even if its node
+    dies meanwhile. The socket therefore stays open, unread, until the last such
+    datagram is sent or the address is needed again. Killing the host process loses
+    them.
 
-    `sendto`: how a datagram goes to the kernel: the socket's own way, or the wire
-    tap's.
+    `sendto` passes a datagram to the kernel, directly or through the wire tap.
     """
 
     __slots__ = (
@@ -82,27 +82,27 @@ class DatagramNode(NetNode):
         self._recvfrom = sock.recvfrom
         self.heed_wire_tap()
         self._decode = codec.decode
-        # One byte more than allowed shows that a datagram is too long.
+        # Reading one byte more than this detects an oversized datagram.
         self._most_bytes = min(codec.max_bytes, MAX_DATAGRAM_BYTES)
         self._hear: Callable[[Address, Any], None] = lambda sender, message: None
         self._kernel_drops = 0
         self._delayed = 0
-        self._singly_s = 0.0  # until when, see `on_readable`
-        # What went another way than straight to the kernel: less what did not arrive
-        # there, and more what arrived there after all, once or several times.
+        self._singly_s = 0.0  # end of single reads, see `on_readable`
+        # Correction from tallied messages to datagrams given to the kernel: minus each
+        # one diverted from the direct path, plus each copy that was sent after all.
         self._round = self._round_bytes = 0
         self._undecoded = 0
 
     @property
     def counters(self) -> Counters:
-        """What the node sent, received, refused and lost, the kernel's drops too."""
+        """The node's counters, including datagrams dropped by the kernel."""
         drops = kernel_drops(self.sock)
         if drops > self._kernel_drops:
             self._kernel_drops = self._counters.dropped["receive buffer full"] = drops
         return self._counters
 
     def heed_wire_tap(self) -> None:
-        """Exchange bytes with the kernel by way of the wire tap, if there is one."""
+        """Route sends and receives through the wire tap, if there is one."""
         tap, here = self.network.wire_tap, self.me.address
         self.sendto: SendTo = self.sock.sendto
         self._take: Take = self.arrive
@@ -111,7 +111,7 @@ class DatagramNode(NetNode):
             self._take = tap.arriving(here, self._take)
 
     def wire_count(self) -> WireCount:
-        """Return what the node gave to the kernel, and took from it, so far."""
+        """Return counts of the datagrams passed to and read from the kernel."""
         sent, received = self._counters.sent.values(), self._counters.received.values()
         return WireCount(
             sent=sum(one.messages for one in sent) + self._round,
@@ -123,20 +123,20 @@ class DatagramNode(NetNode):
         )
 
     def went_round(self, data: bytes) -> None:
-        """Count that a message that was tallied did not go straight to the kernel."""
+        """Record that a tallied message did not go directly to the kernel."""
         self._round -= 1
         self._round_bytes -= len(data)
 
     def open(self) -> None:
-        """Begin to hear; called once the protocol is there."""
+        """Start receiving; called once the protocol is attached."""
         self._hear = self.protocol.receive
         super().open()
 
     def on_readable(self) -> None:
-        """Take what has arrived, up to a batch.
+        """Read the datagrams that have arrived, up to a batch.
 
-        To find a socket empty costs as much as to read it. So a node to which they came
-        one by one takes just one for a while; the loop calls again if there are more.
+        A read that finds the socket empty costs as much as any other. So after sparse
+        traffic, read only one per call for a while; the loop calls again for the rest.
         """
         recvfrom, take, most_bytes = self._recvfrom, self._take, self._most_bytes + 1
         now_s = monotonic()
@@ -177,14 +177,14 @@ class DatagramNode(NetNode):
             self.crash(error)
 
     def on_receive_error(self, error: OSError) -> None:
-        """Count what the system reports instead of a datagram."""
+        """Count an error that a read returned instead of a datagram."""
         if WSAEMSGSIZE in (error.errno, getattr(error, "winerror", None)):
             self._counters.reject("message too long")
         else:
             self._counters.drop("receive error")
 
     def send_judged(self, to: Address, data: bytes) -> None:
-        """Send a datagram as far as the fault plan lets it."""
+        """Send a datagram, subject to the fault plan."""
         self.went_round(data)
         verdict = self.judge(self.me.address, to, len(data), False)
         if not verdict.deliveries:
@@ -203,7 +203,7 @@ class DatagramNode(NetNode):
                 self.lose(to, data, "too many delayed")
 
     def send_late(self, to: Address, data: bytes) -> None:
-        """Hand a datagram that was delayed to the system."""
+        """Send a datagram whose delay has elapsed."""
         self._delayed -= 1
         if self.network.gate.holds_back(to):
             self.lose(to, data, self.network.gate.refusal)
@@ -213,14 +213,14 @@ class DatagramNode(NetNode):
             self.let_go()
 
     def let_go(self) -> None:
-        """Close the socket of a node that has ended, whatever it still would send."""
+        """Close a dead node's socket, even if delayed datagrams are pending."""
         lingering = self.network.lingering
         if lingering.get(self.me.address) is self:
             del lingering[self.me.address]
         self.sock.close()
 
     def send_now(self, to: Address, data: bytes) -> None:
-        """Hand a datagram to the system; what fails is counted."""
+        """Pass a datagram to the kernel, and count a failure."""
         try:
             self.sendto(data, to)
         except (OSError, OverflowError) as error:
@@ -230,7 +230,7 @@ class DatagramNode(NetNode):
             self._round_bytes += len(data)
 
     def on_send_error(self, to: Address, data: bytes, error: Exception) -> None:
-        """Count a datagram that did not leave."""
+        """Count a datagram that could not be sent."""
         number = getattr(error, "errno", None)
         reason = _SEND_ERRORS.get(number or 0, "unreachable")
         if self.state is NodeState.DEAD:
@@ -238,7 +238,7 @@ class DatagramNode(NetNode):
         self.lose(to, data, reason)
 
     async def pump(self) -> None:
-        """Do the same for ever, where the loop has no `add_reader` (proactor)."""
+        """Read datagrams forever, on loops without `add_reader` (proactor)."""
         loop = asyncio.get_running_loop()
         while await self.awake.wait():
             try:
@@ -263,7 +263,7 @@ class DatagramNode(NetNode):
 
 
 class DatagramContext(NetContext):
-    """The port on UDP."""
+    """The `Context` of a datagram protocol on UDP."""
 
     __slots__ = ("_encode", "_faults", "_gate", "_sent")
 

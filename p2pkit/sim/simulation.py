@@ -1,7 +1,7 @@
-"""Simulation: a network of nodes in virtual time, the same for the same seed.
+"""A deterministic discrete-event simulation of a network, in virtual time.
 
-A `Scheduler` says what happens next; `SimNode` and `SimContext` are a node and its
-port, first on datagrams, then on streams, then on both. `net` has the same on sockets.
+`Scheduler` is the event queue. `SimNode` and `SimContext` are a node and its context,
+with variants for datagrams, streams and both. `net` does the same on sockets.
 """
 
 from __future__ import annotations
@@ -50,48 +50,48 @@ from p2pkit.faults import Constant, Link, Packet, Plan, flip_one_bit
 from p2pkit.sim.storms import StormGuard
 
 KERNEL_SHARE_BYTES = 700
-"""What Linux charges a receive buffer for a small datagram beside its payload."""
+"""Overhead that Linux charges to a receive buffer for each small datagram."""
 
 DEAD = NodeState.DEAD
 T = TypeVar("T")
 
 Entry = tuple[float, int, Any, Address, bytes | None]
-"""Time, order of making, for whom, from whom, and bytes. It is for an address if it is
-a datagram, for a `StreamEnd` if it is from `NOWHERE`, and for a timer without bytes."""
+"""A queued event: time, sequence number, target, sender and data. The target is an
+address, a `StreamEnd` if the sender is `NOWHERE`, or a timer if the data is None."""
 
 NOWHERE: Address = ("", 0)
 
 DEFAULT_LINK = Link(latency=Constant(0.010))
-"""What a packet crosses if the plan names no link: 10 ms, as within a country."""
+"""The link used if the fault plan has none: 10 ms, typical within a country."""
 
 FIRST_FREE_PORT = 49_152
-"""Where ports that nobody asked for begin (RFC 6335, section 6)."""
+"""The first ephemeral port (RFC 6335, section 6)."""
 
 LAST_PORT = 65_535
 
 BREATH = 2_000
-"""What happens at most between two looks around, some hundredths of a second's work."""
+"""Maximum events between two calls of `breathe`; tens of milliseconds of work."""
 
 
 class Simulation:
-    """Nodes in virtual time.
+    """A network of nodes that runs in virtual time.
 
     Parameters
     ----------
     seed : int
-        Starts every generator of the run: same seed, same run, to the byte.
+        Seeds every random generator: the same seed gives a byte-identical run.
     faults : Plan, optional
-        What may go wrong; without a link of its own it gets `DEFAULT_LINK`.
+        The faults to inject; a plan without a link gets `DEFAULT_LINK`.
     on_record : callable, optional
         Called with the `Record` of each event, in order.
 
     Attributes
     ----------
     nodes : dict of str to SimNode
-        Every node by name; a dead one until its name is used again.
+        All nodes by name; a dead node stays until its name is reused.
     breathe : callable or None
-        Called between things that happen, `BREATH` of them apart: there, and only
-        there, may somebody else use this simulation while it runs.
+        Called after every batch of up to `BREATH` events. This is the only point at
+        which other code may use the simulation while it runs.
     """
 
     def __init__(
@@ -124,12 +124,12 @@ class Simulation:
         node_id: int | None = None,
         saved: bytes | None = None,
     ) -> SimNode:
-        """Add a node; port 0 stands for one that is free.
+        """Add a node; port 0 picks a free port.
 
-        A dead node's name may be used again. Without a `node_id` the protocol chooses;
-        `saved` is what its `save` returned before a restart. Raises `TransportError` if
-        another node listens there, or has that name, and `ForbiddenTarget` if the class
-        is an attacker's and this simulation is not confined.
+        A dead node's name may be reused. Without a `node_id` the protocol chooses one.
+        `saved` is the state that its `save` returned before a restart. Raises
+        `TransportError` if the address or name is in use, and `ForbiddenTarget` if the
+        class is an attacker and this simulation is not confined.
         """
         require_confined(protocol_class, self.confined)
         listening = self._listeners(protocol_class.carrier)
@@ -151,12 +151,12 @@ class Simulation:
         return node
 
     def advance(self, seconds: float) -> None:
-        """Let `seconds` of virtual time pass."""
+        """Advance virtual time by `seconds`."""
         until_s = self.scheduler.now_s + seconds
         self._go(until_s, lambda: False)
 
     def run_until(self, condition: Callable[[], bool], limit_s: float) -> bool:
-        """Run until `condition` holds, asking after each thing that happens.
+        """Run until `condition` holds, checking it after every event.
 
         Returns whether it held within `limit_s` seconds of virtual time.
         """
@@ -176,7 +176,7 @@ class Simulation:
             If it has not ended after `limit_s` seconds of virtual time.
         """
         until_s = self.scheduler.now_s + limit_s
-        # It may end late, in somebody else's run: who is stopped looks, and goes on.
+        # This may also stop a later run, which then rechecks its condition and resumes.
         operation.then(lambda _: self.scheduler.stop())
         self._go(until_s, lambda: operation.done)
         if not operation.done:
@@ -213,7 +213,7 @@ class Simulation:
         return self._sent_before.union(*(x.counters.sent for x in self.nodes.values()))
 
     def free_address(self, host: str) -> Address:
-        """Return an address that nobody has, as a peer that connects comes from."""
+        """Return an unused address with an ephemeral port on `host`."""
         port = self._ports.get(host, FIRST_FREE_PORT)
         while any((host, port) in taken for taken in self._listeners("both")):
             port += 1
@@ -221,18 +221,18 @@ class Simulation:
         return host, port
 
     def _listeners(self, carrier: str) -> tuple[dict[Address, Any], ...]:
-        """Return who hears, by address, on each thing that a carrier stands for."""
+        """Return the listener tables, by address, of the given transport."""
         datagrams, streams = self.scheduler.listeners, self.stream_listeners
         if carrier == "both":
             return datagrams, streams
         return (streams,) if carrier == "stream" else (datagrams,)
 
     def _go(self, until_s: float, is_done: Callable[[], bool]) -> None:
-        """Run until a time, or until it is done, with a breath now and then."""
+        """Run in batches until `until_s` or `is_done`, calling `breathe` in between."""
         with patient_collector():
             while not is_done():
                 if not (events := self._run(until_s, BREATH)):
-                    # Somebody else may have moved time further during a breath.
+                    # Another caller may have advanced time during `breathe`.
                     self.scheduler.now_s = max(until_s, self.scheduler.now_s)
                     return
                 self._storms.count(self, events)
@@ -260,7 +260,7 @@ class Simulation:
 
     @property
     def tap(self) -> Tap | None:
-        """Is told of each message; may be put in and taken out at any time."""
+        """The observer of every message; may be set or removed at any time."""
         return self.scheduler.tap
 
     @tap.setter
@@ -269,16 +269,16 @@ class Simulation:
 
     @property
     def confined(self) -> Targets | None:
-        """Where alone nodes may send, once `confine` was called."""
+        """The only allowed destinations; None until `confine` is called."""
         return self.scheduler.confined
 
     def confine(self, targets: Targets) -> None:
-        """Let nodes send to these addresses alone, from now on, see `net.Network`."""
+        """Restrict all further traffic to these addresses; see `net.Network`."""
         self.scheduler.confined = targets
 
     @property
     def unheard(self) -> int:
-        """How many datagrams arrived where nobody listens."""
+        """The number of datagrams that arrived at an address without a listener."""
         return self.scheduler.unheard
 
     def now(self) -> float:
@@ -286,28 +286,28 @@ class Simulation:
 
 
 class Scheduler:
-    """Virtual time: everything that is to happen, in order of time and of making.
+    """The virtual clock and its event queue, ordered by time, then by insertion.
 
     Attributes
     ----------
     now_s : float
         Virtual time, in seconds since the run began.
     listeners : dict of Address to SimNode
-        Who hears datagrams, by address.
+        The nodes that receive datagrams, by address.
     digest : int
         CRC-32 over the time and the bytes of everything delivered so far.
     unheard : int
-        Datagrams that arrived where nobody listens.
+        Number of datagrams that arrived at an address without a listener.
     is_stopping : bool
-        Set by a call from inside to make `run` return after it.
+        Set during an event to make `run` return after that event.
     tap : Tap or None
-        Is told of each message.
+        The observer of every message.
     confined : Targets or None
-        Where alone nodes may send.
+        The only allowed destinations.
     look : callable or None
-        Called after each thing that happens; it may look at nodes, and call none.
+        Called after every event; it may read the nodes' state but not call them.
     latest : Address or StreamEnd or NodeTimer
-        What that thing happened to; up to date only while `look` is called.
+        The target of that event; valid only during a call of `look`.
     """
 
     def __init__(self, faults: Plan | None = None) -> None:
@@ -323,15 +323,15 @@ class Scheduler:
         self.latest: Any = None
         self._order = itertools.count()
         self._heap: list[Entry] = []
-        # While every datagram takes equally long they arrive in order of sending: a
-        # queue holds them, and only what does not fit its order goes to the heap.
+        # With constant latency, datagrams arrive in the order sent. A FIFO queue holds
+        # them, and only out-of-order deliveries go to the heap.
         self._flight: deque[Entry] = deque()
-        self._last_s = 0.0  # when the last of them arrives
+        self._last_s = 0.0  # arrival time of the queue's last entry
 
     def call_at(
         self, at_s: float, call: Callable[[], None], node: SimNode | None = None
     ) -> NodeTimer:
-        """Call `call` at a time not before now; return its timer."""
+        """Schedule `call` at `at_s`, which must not be in the past; return a timer."""
         timer = NodeTimer(call, node)
         heappush(self._heap, (at_s, next(self._order), timer, NOWHERE, None))
         return timer
@@ -369,7 +369,7 @@ class Scheduler:
         return sorted(one for one in waiting if one[4] is not None)
 
     def withdraw(self, entry: Entry, reason: str = "") -> None:
-        """Take a message out; with a `reason`, its sender counts it as lost."""
+        """Remove a queued message; with a `reason`, its sender counts it as lost."""
         _, _, to, sender, data = entry
         if reason and data is not None and sender in self.listeners:
             self.listeners[sender].lose(to, data, reason)
@@ -380,14 +380,14 @@ class Scheduler:
             heapify(self._heap)
 
     def stop(self) -> None:
-        """Make `run` return after what is happening now."""
+        """Make `run` return after the current event."""
         self.is_stopping = True
 
     def run(self, until_s: float, most: float = float("inf")) -> int:
-        """Let happen what is due up to `until_s`; return how much happened.
+        """Process the events due up to `until_s`; return their number.
 
-        Flat on purpose: in virtual time this loop and `SimContext.send` are what a
-        message costs beside its codec and its protocol.
+        Inlined for speed: apart from the codec and the protocol, this loop and
+        `SimContext.send` are the whole cost of a simulated message.
         """
         heap, flight, listeners = self._heap, self._flight, self.listeners
         look, count = self.look, 0
@@ -505,11 +505,11 @@ class SimNode(Node):
         self._held_bytes = 0
 
     def run(self, protocol: Any) -> None:
-        """Hand all messages to this instance."""
+        """Attach the protocol instance that receives this node's messages."""
         self.protocol, self.hear = protocol, protocol.receive
 
     def send_judged(self, to: Address, data: bytes) -> None:
-        """Send a datagram as far as its length and the fault plan let it."""
+        """Send a datagram, subject to the size limit and the fault plan."""
         if self.state is DEAD:
             self.lose(to, data, "sender is dead")
             return
@@ -534,12 +534,12 @@ class SimNode(Node):
             sim.scheduler.deliver_at(now_s + delay_s, to, me, data)
 
     def arrive(self, data: bytes, sender: Address) -> None:
-        """Have a datagram arrive now, as if `sender` had sent it."""
+        """Inject a datagram that arrives now, as if `sender` had sent it."""
         scheduler = self.sim.scheduler
         scheduler.deliver_at(scheduler.now_s, self.me.address, sender, data)
 
     def hold(self, sender: Address, data: bytes) -> None:
-        """Keep a datagram while paused, as long as the receive buffer has room."""
+        """Buffer a datagram during a pause; drop it if the receive buffer is full."""
         cost_bytes = len(data) + KERNEL_SHARE_BYTES
         if self._held_bytes + cost_bytes > RECEIVE_BUFFER_BYTES:
             self.lose(sender, data, "receive buffer full")
@@ -569,7 +569,7 @@ class SimNode(Node):
 
 
 class SimContext:
-    """The port in virtual time, for protocols on datagrams."""
+    """The `Context` of a datagram protocol in virtual time."""
 
     __slots__ = (
         "_address", "_encode", "_faults", "_node", "_scheduler", "_sent", "me", "rng",
@@ -588,7 +588,7 @@ class SimContext:
         self._sent: Tallies = node.sent
 
     def now(self) -> float:
-        """Return the virtual time in seconds, as the node's clock has it."""
+        """Return the virtual time in seconds, according to the node's clock."""
         node = self._node
         return self._scheduler.now_s * node.pace + node.ahead_s
 
@@ -628,11 +628,11 @@ class SimContext:
         return self._node.bind(listen, hear)
 
 
-# Streams in virtual time: ordered, whole, and closed at both ends or at none.
+# Streams in virtual time: ordered, lossless, and always closed at both ends.
 
 
 class Written(bytes):
-    """A write with its message, which a framing with state could not unwrap twice."""
+    """Framed bytes with their payload: a stateful framing cannot decode them twice."""
 
     payload: bytes
 
@@ -647,19 +647,19 @@ class StreamEnd:
 
     def __init__(self, node: SimStreamNode, peer: Address) -> None:
         self.node, self.peer = node, peer
-        self.other = self  # until the two ends know each other
+        self.other = self  # until the two ends are paired
         self.framing = node.framing.start()
         self.inbox = bytearray()
         self.due_s = 0.0  # when the last byte sent from here arrives
-        self.unread_bytes = 0  # on their way here
-        self.uncut_bytes = -1  # up to which length a write is known to be one message
+        self.unread_bytes = 0  # in transit to this end
+        self.uncut_bytes = -1  # a write up to this size is known to be one message
         self.is_open = True
 
     def meet(self, other: StreamEnd) -> None:
-        """Know the other end, and whether what it writes needs cutting.
+        """Pair with the other end, and decide whether its writes need splitting.
 
-        Here each write arrives whole. A framing that `keeps_frames` would hand back
-        unchanged what its own codec has made; the bytes of any other it has to see.
+        Each simulated write arrives whole. A framing with `keeps_frames` would return
+        its own codec's output unchanged, so only other senders' bytes need splitting.
         """
         self.other, ours, theirs = other, self.node, other.node
         if getattr(ours.framing, "keeps_frames", False):
@@ -668,7 +668,7 @@ class StreamEnd:
                 self.uncut_bytes = codec.max_bytes
 
     def read(self, data: bytes) -> None:
-        """Hand complete messages to the protocol; flat, as `Scheduler.run` is."""
+        """Deliver complete messages to the protocol; inlined like `Scheduler.run`."""
         node, size = self.node, len(data)
         self.unread_bytes -= size
         if not self.is_open:
@@ -692,7 +692,7 @@ class StreamEnd:
                 node.crash(error)
 
     def _cut(self, data: bytes) -> Iterator[bytes]:
-        """Yield the messages that are complete now, while there is who hears them."""
+        """Yield the complete messages, until the stream closes or the node dies."""
         self.inbox += data
         try:
             payloads = self.framing.split(self.inbox)
@@ -708,19 +708,19 @@ class StreamEnd:
             yield payload
 
     def close(self) -> None:
-        """Close this end now, and the other when what was sent has arrived."""
+        """Close this end now, and the other once the data in transit has arrived."""
         self.shut()
         self.leave()
 
     def leave(self) -> None:
-        """Be gone without a word to our own node; the other end hears of it."""
+        """Close this end without notifying its node; the other end closes later."""
         other = self.other
         self.is_open = False
         delay_s = self.node.travel_s(other.node.me.address, 0)
         self._arrive_at(delay_s or 0.0, other.shut)
 
     def shut(self) -> None:
-        """Forget this end, and tell its node once."""
+        """Remove this end from its node, and notify the protocol once."""
         if self.is_open:
             self.is_open = False
             node = self.node
@@ -760,8 +760,8 @@ class SimStreamNode(SimNode):
         self.streams: dict[Address, StreamEnd] = {}
         self.connecting: set[Address] = set()
         self._held_calls: deque[Callable[[], None]] = deque()
-        self.hear_stream: Any = None  # in place of `hear`, beside datagrams
-        self.is_reading = True  # alive, and done with what a pause has held
+        self.hear_stream: Any = None  # replaces `hear` if the node also has datagrams
+        self.is_reading = True  # alive, with no backlog from a pause
 
     def run(self, protocol: Any) -> None:
         super().run(protocol)
@@ -769,23 +769,23 @@ class SimStreamNode(SimNode):
             self.hear_stream = protocol.receive_stream
 
     def travel_s(self, to: Address, size: int) -> float | None:
-        """Return how long bytes to `to` are on their way; None if they never arrive."""
+        """Return the delay of `size` bytes to `to`; None if they never arrive."""
         return self._judged_s(self.me.address, to, size)
 
     def take(self, call: Callable[[], None]) -> None:
-        """Make a call now, or after those that a pause holds."""
+        """Run a callback now, or queue it behind those deferred by a pause."""
         if self.state is NodeState.ALIVE and not self._held_calls:
             call()
         elif self.state is not NodeState.DEAD:
             self._held_calls.append(call)
 
     def soon(self, call: Callable[[], None]) -> None:
-        """Make a call when what happens now is over."""
+        """Schedule a callback to run after the current event."""
         scheduler = self.sim.scheduler
         scheduler.call_at(scheduler.now_s, partial(self.take, call))
 
     def connect(self, to: Address) -> None:
-        """Open a stream; on failure the protocol hears `on_closed`."""
+        """Open a stream; on failure the protocol's `on_closed` is called."""
         if to in self.streams or to in self.connecting:
             return
         there_s = self.travel_s(to, 0)
@@ -804,7 +804,7 @@ class SimStreamNode(SimNode):
             scheduler.call_at(scheduler.now_s + there_s, partial(self._on_knock, to))
 
     def tell_connected(self, end: StreamEnd) -> None:
-        """Tell the protocol that a stream is open, if it still is."""
+        """Call the protocol's `on_connected`, unless the stream has closed since."""
         if end.is_open:
             self.guard(self.protocol.on_connected, end.peer)
 
@@ -820,7 +820,7 @@ class SimStreamNode(SimNode):
         return deliveries[0] if deliveries else None
 
     def _on_knock(self, to: Address) -> None:
-        """Arrive at the listener, and go back with its answer."""
+        """Handle a connection request at the listener, and schedule the reply."""
         if self.state is NodeState.DEAD:
             return
         scheduler, listener = self.sim.scheduler, self.sim.stream_listeners.get(to)
@@ -841,7 +841,7 @@ class SimStreamNode(SimNode):
         far = StreamEnd(listener, self.sim.free_address(host))
         near.meet(far)
         far.meet(near)
-        far.due_s = at_s  # nothing from there overtakes the welcome
+        far.due_s = at_s  # no data may overtake the handshake reply
         listener.streams[far.peer] = far
         scheduler.call_at(at_s, partial(self._on_answer, near, far))
         listener.take(partial(listener.tell_connected, far))
@@ -884,12 +884,12 @@ class SimStreamNode(SimNode):
 
 
 class SimStreamContext(SimContext):
-    """The port in virtual time, for protocols on streams."""
+    """The `Context` of a stream protocol in virtual time."""
 
     __slots__ = ()
 
     def send(self, to: Address, message: Any) -> None:
-        """Send one message on the stream to `to`; without one it is dropped."""
+        """Send one message on the stream to `to`; dropped if none is open."""
         node: Any = self._node
         encode, scheduler = self._encode, self._scheduler
         data = encode(message)
@@ -912,7 +912,7 @@ class SimStreamContext(SimContext):
         if delay_s is None:
             delay_s = node.travel_s(other.node.me.address, len(data))
         if delay_s is None or other.unread_bytes > WRITE_QUEUE_BYTES:
-            if delay_s is not None:  # a peer that does not read loses the stream
+            if delay_s is not None:  # the peer is not reading: close the stream
                 node.counters.drop("write queue full")
             end.shut()
             other.shut()
@@ -936,7 +936,7 @@ class SimStreamContext(SimContext):
 
 
 class SimBothContext(SimContext):
-    """The port in virtual time on datagrams, and on streams by `send_stream`."""
+    """The `Context` of a protocol with datagrams and streams, in virtual time."""
 
     __slots__ = ("close", "connect", "send_stream")
 
