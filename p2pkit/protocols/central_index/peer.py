@@ -31,14 +31,14 @@ from p2pkit.protocols.central_index import messages as m
 from p2pkit.protocols.central_index.index import MAX_NAME_BYTES, words
 from p2pkit.protocols.central_index.messages import CentralIndexConfig, IndexGone
 
-MAX_KNOWN = 16  # addresses that are tried for an index
+MAX_KNOWN = 16  # maximum addresses to try when looking for the index
 
 
 class Membership:
-    """Where one peer is listed, or tries to be.
+    """A peer's registration with its index: login, redirects and reconnection.
 
-    `ctx`, `config`: the node's driver and settings. `files`: what it shares: names and
-    bytes. `on_gone`: called when the index is gone.
+    `ctx` and `config` are the node's driver and settings, `files` maps each shared name
+    to its content, and `on_gone` is called when the index is lost.
     """
 
     def __init__(
@@ -49,16 +49,16 @@ class Membership:
         on_gone: Callable[[], None],
     ) -> None:
         self.ctx, self.config, self.files, self.on_gone = ctx, config, files, on_gone
-        self.index: Address | None = None  # once it has said Welcome
+        self.index: Address | None = None  # set once Welcome arrives
         self.trying: Address | None = None
-        self.known: dict[Address, None] = {}  # who may be, or may know, an index
+        self.known: dict[Address, None] = {}  # nodes that may be or know an index
         self._untried: list[Address] = []
         self._tried: set[Address] = set()  # in this round
         self._joining: Operation[int] | None = None
         self._timer: Timer | None = None
 
     def join(self, contacts: Sequence[Address]) -> Operation[int]:
-        """Log in with an index; ends with 1 when it is done."""
+        """Log in to an index; resolves to 1 on success."""
         operation: Operation[int] = Operation("bootstrap", began_s=self.ctx.now())
         self._joining = operation
         for contact in contacts[:MAX_KNOWN]:
@@ -90,7 +90,7 @@ class Membership:
         self._end(None)
 
     def on_redirect(self, redirect: m.Redirect) -> None:
-        """Try whom a peer has named, before all others."""
+        """Try the address in a redirect before all others."""
         address = redirect.address
         if address not in self._tried and len(self._tried) < 2 * MAX_KNOWN:
             self._untried.insert(0, address)
@@ -102,7 +102,7 @@ class Membership:
         self._leave()
 
     def on_closed(self) -> None:
-        """Hear that the stream to the index, or to whom we took for it, is gone."""
+        """Handle the closing of the stream to the index or to a candidate."""
         was, self.index, self.trying = self.index, None, None
         if was is not None:
             self.ctx.emit(IndexGone(was))
@@ -124,7 +124,7 @@ class Membership:
             self._next()
 
     def _next(self) -> None:
-        """Try the next address; when there is none, begin again a little later."""
+        """Try the next address; if none is left, start over after a delay."""
         while self._untried:
             self.trying = self._untried.pop(0)
             if self.trying not in {*self._tried, self.ctx.me.address}:
@@ -149,7 +149,7 @@ class Membership:
 
 
 class Source(NamedTuple):
-    """A copy of a file: its name and length, and who has it."""
+    """A search hit: a file's name and size, and the peer that has it."""
 
     name: str
     size_bytes: int
@@ -158,11 +158,11 @@ class Source(NamedTuple):
 
 
 MAX_OPEN = 256
-"""Questions that may wait for their answers."""
+"""Maximum number of searches awaiting an answer."""
 
 
 class Question(Operation[list[Source]]):
-    """One question, and what has been answered so far."""
+    """A pending search and the results received so far."""
 
     def __init__(self, number: int, began_s: float) -> None:
         super().__init__("search", number=number, began_s=began_s)
@@ -170,7 +170,7 @@ class Question(Operation[list[Source]]):
 
 
 class Searching:
-    """The open questions of one peer."""
+    """The pending searches of one peer."""
 
     def __init__(self, ctx: StreamContext, config: CentralIndexConfig) -> None:
         self.ctx, self.config = ctx, config
@@ -180,7 +180,7 @@ class Searching:
     def ask(
         self, index: Address | None, index_id: int, text: str, most: int
     ) -> Question:
-        """Ask the index; fails at once if there is none."""
+        """Send a search to the index; fails immediately if there is no index."""
         self._begun += 1
         question = Question(self._begun, self.ctx.now())
         if index is None:
@@ -227,7 +227,7 @@ class Searching:
 
 
 class Download(Operation[bytes]):
-    """One file on its way."""
+    """A download in progress."""
 
     def __init__(self, source: Source, number: int, began_s: float) -> None:
         super().__init__("fetch", number=number, began_s=began_s)
@@ -235,7 +235,7 @@ class Download(Operation[bytes]):
 
 
 class Downloads:
-    """The files that are on their way to one peer, one from each other peer."""
+    """A peer's active downloads, at most one per source peer."""
 
     def __init__(self, ctx: StreamContext, config: CentralIndexConfig) -> None:
         self.ctx, self.config = ctx, config
@@ -243,10 +243,9 @@ class Downloads:
         self._begun = 0
 
     def fetch(self, source: Source) -> Download:
-        """Get a file from the peer that has it.
+        """Download a file from the peer that has it.
 
-        Raises `LocalProtocolError` if another file is coming from there, or "there" is
-        here.
+        Raises `LocalProtocolError` if the source is this node or is already in use.
         """
         if source.address in self.by_peer or source.address == self.ctx.me.address:
             reason = (
@@ -266,9 +265,9 @@ class Downloads:
         self.ctx.send(download.source.address, m.Get(download.source.name))
 
     def on_piece(self, download: Download, piece: m.Piece) -> None:
-        """Take a part of a file.
+        """Append a received piece to a download.
 
-        Raises `RemoteProtocolError` if it is more than the index has said.
+        Raises `RemoteProtocolError` if the data exceeds the size that the index listed.
         """
         download.data += piece.data
         if len(download.data) > download.source.size_bytes:
@@ -278,7 +277,7 @@ class Downloads:
             download.finish(bytes(download.data))
 
     def on_lost(self, download: Download) -> None:
-        """Hear that the peer with the file is gone, or has it no more."""
+        """Fail a download whose source disconnected or no longer has the file."""
         where = format_address(download.source.address)
         download.fail(PeerUnreachable(f"{where} does not send the file: ask another"))
 
@@ -289,7 +288,7 @@ class Downloads:
 
 
 def limit(ctx: StreamContext, operation: Operation[Any], limit_s: float) -> None:
-    """Let an operation fail that has not ended in time."""
+    """Fail an operation with `RequestTimeout` unless it ends within `limit_s`."""
     late = RequestTimeout(f"no answer within {limit_s:g} s: try again")
     timer = ctx.after(limit_s, lambda: operation.fail(late))
     operation.then(lambda _: timer.cancel())
@@ -299,16 +298,16 @@ MAX_FILE_BYTES = 1 << 20
 
 
 class Shelf:
-    """Files by name."""
+    """The files that a peer shares, by name."""
 
     def __init__(self) -> None:
         self.files: dict[str, bytes] = {}
 
     def add(self, name: str, data: bytes, max_files: int) -> None:
-        """Keep a file.
+        """Add a file.
 
-        Raises `LocalProtocolError` if the name has no word or is too long, or the file
-        is, or there are too many.
+        Raises `LocalProtocolError` if the name is invalid, the name or file is too
+        long, or there are too many files.
         """
         if not words(name) or len(name.encode()) > MAX_NAME_BYTES or '"' in name:
             reason = (
@@ -326,7 +325,7 @@ class Shelf:
         self.files[name] = bytes(data)
 
     def on_get(self, ctx: StreamContext, stream: Address, get: m.Get) -> None:
-        """Send a file, or close the stream of whoever asks for one that we lack."""
+        """Send the requested file, or close the stream if we do not have it."""
         data = self.files.get(get.name)
         if data is None:
             ctx.close(stream)

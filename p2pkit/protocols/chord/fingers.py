@@ -1,7 +1,8 @@
-"""The finger table: for each i the first node at least ``2**i`` further on.
+"""The finger table: entry i is the first node at least ``2**i`` clockwise from ours.
 
-What it shows: fingers halve the way that is left, so a walk takes about half of
-log2 N steps. Neighboring entries mostly name one node, so few have to be looked up.
+What it shows: each finger halves the remaining distance, so a lookup takes about (log2
+N) / 2 hops. Adjacent entries mostly hold the same node, so few need a lookup.
+
 Source: I. Stoica et al., "Chord", ToN 2003, figure 6, sections 4.3 and 4.4.
 Read next: ``node.py``.
 """
@@ -23,21 +24,21 @@ if TYPE_CHECKING:
 
 
 class Fingers:
-    """The fingers of `own`; an entry nobody looked up yet is None."""
+    """The finger table of `own`; entries not looked up yet are None."""
 
     def __init__(self, ring: Ring, own: Contact) -> None:
         self.ring, self.own = ring, own
         self.entries: list[Contact | None] = [None] * ring.id_bits
 
     def start(self, index: int) -> int:
-        """Return the first id that finger `index` may have."""
+        """Return ``finger[index].start``, the first id that the finger may have."""
         return (self.own.id + (1 << index)) & self.ring.mask
 
     def set(self, index: int, contact: Contact) -> int:
-        """Enter the node that follows ``start(index)``; return the next to look up.
+        """Record the successor of ``start(index)``; return the next index to look up.
 
-        It also follows every later start that lies before it. If it is `own`, the
-        search went around: no node is that far away.
+        The contact also fills every later entry whose start precedes it. If it is
+        `own`, the lookup wrapped around the ring: no node is that far away.
         """
         whole = 1 << self.ring.id_bits
         gap = self.ring.gap(self.own.id, contact.id) or whole
@@ -46,21 +47,21 @@ class Fingers:
         return upto
 
     def forget(self, node_id: int) -> bool:
-        """Take a node out; tell whether it was there."""
+        """Remove a node from the table; return whether it was present."""
         found = [i for i, one in enumerate(self.entries) if one and one.id == node_id]
         for index in found:
             self.entries[index] = None
         return bool(found)
 
     def distinct(self) -> list[Contact]:
-        """Return every node in the table once, `own` left out, nearest first."""
+        """Return the distinct nodes in the table except `own`, closest first."""
         once = {one.id: one for one in self.entries if one is not None}
         once.pop(self.own.id, None)
         return sorted(once.values(), key=lambda one: self.ring.gap(self.own.id, one.id))
 
 
 class Routes:
-    """All contacts of a position by the way to them, for the nearest before a key."""
+    """A position's contacts sorted by distance, for closest_preceding_node."""
 
     def __init__(self, ring: Ring, own: int, contacts: Iterable[Contact]) -> None:
         self.ring, self.own = ring, own
@@ -75,27 +76,26 @@ class Routes:
         return self.contacts[max(0, end - most) : end][::-1]
 
 
-# Fixing fingers. Right ones make lookups short, wrong ones only make them longer, so
-# they are mended slowly. An entry is looked up through the ones before it, which are
-# half as far away: about four requests each. Most are right, and that is cheaper to
-# find out than what is right: a finger whose predecessor stands before the start still
-# is it.
+# fix_fingers. Stale fingers make lookups longer but not wrong, so they are refreshed
+# slowly. An entry is looked up through the earlier ones, which are half as far away:
+# about four requests each. Most entries are correct, and verifying one is cheaper than
+# a lookup: a finger is still correct if its predecessor lies before the entry's start.
 
 Call = Callable[[], None]
 
 
 class Fixer:
-    """Keeps the fingers of one position."""
+    """The paper's fix_fingers: refreshes the finger table of one position."""
 
     def __init__(self, position: Position) -> None:
         self.position = position
-        self._next = 0  # the finger whose turn it is
+        self._next = 0  # index of the next finger to refresh
 
     def fix_all(self, on_end: Call) -> None:
         """Look up every distinct finger, from near to far."""
 
         def go_on(left: int) -> None:
-            # Whatever goes wrong, a table is not worth more lookups than entries.
+            # Bound the work: at most one lookup per table entry.
             if left and (self._next or left == bits):
                 self.fix_next(lambda: go_on(left - 1))
             else:
@@ -105,7 +105,7 @@ class Fixer:
         go_on(bits)
 
     def fix_next(self, on_end: Call) -> None:
-        """Look up the finger whose turn it is, and know which one is next."""
+        """Refresh the next finger and advance to the one after it."""
         position = self.position
         if not position.successors:
             self._next = 0
@@ -129,7 +129,7 @@ class Fixer:
             on_end()
 
     def _check(self, index: int, on_found: OnFound) -> None:
-        """Ask a finger whether it still is the one; look it up if not."""
+        """Verify a finger by asking for its predecessor; look it up if it is stale."""
         position, start = self.position, self.position.fingers.start(index)
         finger = position.fingers.entries[index]
         look_up = partial(position.find, start, on_found)

@@ -39,22 +39,22 @@ if TYPE_CHECKING:
 Call = Callable[[], None]
 
 RETRY_S = 5.0
-"""Wait until a node that nobody let in tries again; ours."""
+"""Mean delay before a failed join is retried; our choice, not the paper's."""
 
 
 class Membership:
-    """How one node comes and stays."""
+    """Joining, periodic maintenance and leaving, for one node."""
 
     def __init__(self, chord: Chord) -> None:
         self.chord, self.positions = chord, chord.positions
-        self.known: list[Address] = []  # to join through, again if we are cut off
+        self.known: list[Address] = []  # bootstrap addresses, reused if isolated
         self.reunion = Reunion(chord)
-        self._lists: list[list[Contact]] = []  # of successors, a round ago
+        self._lists: list[list[Contact]] = []  # previous round's successor lists
 
     def join(self, addresses: Sequence[Address], operation: Operation[int]) -> None:
-        """Join through the first address that answers; none begins a new ring.
+        """Join through the first address that responds; with none, create a new ring.
 
-        If nobody lets us in the operation fails, and we try again from time to time.
+        If every address fails, the operation fails and the join is retried later.
         """
         self.known = list(addresses)
         first = self.positions[0]
@@ -82,7 +82,7 @@ class Membership:
             in_place()
 
     def round(self, on_end: Call) -> None:
-        """Do each periodic work once; a node that nobody let in tries to join again."""
+        """Run each maintenance task once, or retry the join if it had failed."""
         if self.known and not self.positions[0].joined:
             again: Operation[int] = Operation("maintain")
             again.then(lambda _: on_end())
@@ -92,13 +92,13 @@ class Membership:
         one_by_one(works, self.positions, partial(self._fix_at_rest, on_end))
 
     def _fix_at_rest(self, on_end: Call) -> None:
-        """Look all fingers up if our lists stood still; before, it would be in vain."""
+        """Fix all fingers, but only once the successor lists have stopped changing."""
         before, self._lists = self._lists, [one.successors for one in self.positions]
         works = (fix_all,) if self._lists == before else ()
         one_by_one(works, self.positions, on_end)
 
     def seek(self, position: Position, on_end: Call) -> None:
-        """Look for a member that was lost sight of; alone, through whom we joined."""
+        """Probe a lost member or, if we have no peers left, a bootstrap node."""
         self.reunion.seek(position, self.known, on_end)
 
     def _enter(
@@ -109,7 +109,7 @@ class Membership:
         on_failure: Call,
         operation: Operation[int],
     ) -> None:
-        """Look up the place of a position through the member at an address."""
+        """Join one position by looking up its successor through the node at `via`."""
 
         def found(end: Found) -> None:
             if end.owner is None:
@@ -122,10 +122,9 @@ class Membership:
         place_through(position, via, found)
 
     def _enter_others(self, operation: Operation[int]) -> None:
-        """Join with our further positions through the first, then look up fingers.
+        """Join the other virtual nodes through the first, then look up all fingers.
 
-        A further position whose id is another node's, as happens with few id_bits, is
-        done without.
+        A virtual node whose id collides, as happens with few id_bits, is dropped.
         """
         ours = self.chord.ctx.me.address
 
@@ -146,7 +145,7 @@ class Membership:
         in_turn(self.positions[1:], enter, then)
 
     def confirm(self, one: Position, operation: Operation[int], on_end: Call) -> None:
-        """Give a new position up if its successor has a twin of it, which is alive."""
+        """Drop a new position if its successor knows a live node with the same id."""
         if not one.successors:
             on_end()
             return
@@ -165,9 +164,9 @@ class Membership:
     def _give_up(
         self, one: Position, other: Contact, operation: Operation[int], on_end: Call
     ) -> None:
-        """Leave a place to the node that has its id.
+        """Drop a position whose id belongs to another node.
 
-        A node does without a further position; without its first it cannot join.
+        If it is the node's first position, the whole join fails.
         """
         if one is not self.positions[0]:
             self.say_goodbye(one)
@@ -185,7 +184,7 @@ class Membership:
         operation.fail(LocalProtocolError(reason))
 
     def leave(self, operation: Operation[int]) -> None:
-        """Hand our values to those that follow us, then take our positions off."""
+        """Transfer our values to our successors, then leave the ring."""
         handed = 0
 
         def go(one: Position, on_end: Call) -> None:
@@ -201,7 +200,7 @@ class Membership:
         in_turn(self.positions, go, lambda: operation.finish(handed))
 
     def say_goodbye(self, one: Position) -> None:
-        """Take a position off the ring and tell the nodes before and after it."""
+        """Remove a position from the ring and notify its predecessor and successor."""
         near = dict.fromkeys([one.predecessor, *one.successors[:1]])
         ask, was_member, one.joined = self.chord.peers.ask, one.joined, False
         for peer in near:
@@ -209,18 +208,18 @@ class Membership:
                 ask(one.me.id, peer, Leave, lambda _: None, lambda: None)
 
 
-# Periodic work: what is done for each position, one after the other.
+# Periodic maintenance tasks, run for one position at a time.
 
 Work = Callable[[Position, Call], None]
 
 
 def stabilize(one: Position, on_end: Call) -> None:
-    """Look after the neighbors of a position."""
+    """Run stabilize, then check_predecessor, for a position."""
     one.stabilizer.stabilize(partial(one.rectifier.check_predecessor, on_end))
 
 
 def check_predecessor(one: Position, on_end: Call) -> None:
-    """Find out whether the node before a position is there."""
+    """Check whether a position's predecessor is alive."""
     one.rectifier.check_predecessor(on_end)
 
 
@@ -235,12 +234,12 @@ def fix_all(one: Position, on_end: Call) -> None:
 
 
 def replicate(one: Position, on_end: Call) -> None:
-    """Look after the copies of a position's values."""
+    """Run one round of replica maintenance for a position."""
     one.replication.round(on_end)
 
 
 def in_turn(positions: Sequence[Position], work: Work, on_end: Call) -> None:
-    """Do the same for one position after the other."""
+    """Run a task for each position, sequentially."""
     if positions:
         go_on = partial(in_turn, positions[1:], work, on_end)
         work(positions[0], go_on)
@@ -251,7 +250,7 @@ def in_turn(positions: Sequence[Position], work: Work, on_end: Call) -> None:
 def one_by_one(
     works: Sequence[Work], positions: Sequence[Position], on_end: Call
 ) -> None:
-    """Do one kind of work for all positions, then the next kind."""
+    """Run several tasks in order, each for all positions before the next starts."""
     if works:
         go_on = partial(one_by_one, works[1:], positions, on_end)
         in_turn(positions, works[0], go_on)
@@ -260,14 +259,14 @@ def one_by_one(
 
 
 class Timers:
-    """Repeats the work of some positions until it is stopped."""
+    """The timers that repeat the maintenance tasks until stopped."""
 
     def __init__(self, ctx: Context, positions: Sequence[Position]) -> None:
         self.ctx, self.positions = ctx, positions
         self.set: dict[str, Timer] = {}
 
     def start(self, config: ChordConfig, seek: Work) -> None:
-        """Set all timers; once more begins their waits anew."""
+        """Start all timers, restarting any that are running."""
         self.stop()
         self._repeat(stabilize, config.stabilize_s)
         self._repeat(fix_next, config.fix_fingers_s)
@@ -275,7 +274,7 @@ class Timers:
         self._repeat(seek, config.seek_s)
 
     def once(self, name: str, delay_s: float, call: Call) -> None:
-        """Call once after about `delay_s` seconds."""
+        """Schedule `call` after `delay_s` seconds, with 50 % jitter."""
         self.set[name] = self.ctx.after(delay_s * (0.5 + self.ctx.rng.random()), call)
 
     def stop(self) -> None:
@@ -286,7 +285,7 @@ class Timers:
 
     def _repeat(self, work: Work, mean_s: float) -> None:
         def again() -> None:
-            if work.__name__ in self.set:  # not if it was stopped meanwhile
+            if work.__name__ in self.set:  # unless stopped in the meantime
                 self._repeat(work, mean_s)
 
         ring = partial(in_turn, self.positions, work, again)

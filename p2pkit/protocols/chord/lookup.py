@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 
 
 class State(Enum):
-    """What we know of a candidate."""
+    """The state of a candidate in a lookup."""
 
     HEARD = "somebody named it; not asked yet"
     ASKED = "asked, the answer may come any moment"
@@ -54,7 +54,7 @@ class State(Enum):
 
 
 class Candidate:
-    """A peer on the way; `follows` if it was named as following the key."""
+    """A peer in a lookup; `follows` if it was returned as a successor of the key."""
 
     __slots__ = ("asked_s", "contact", "ended_s", "follows", "hop", "returned", "state")
 
@@ -65,10 +65,10 @@ class Candidate:
 
 
 class Lookup:
-    """The walk of `own` to the node that follows `key`.
+    """The state of a lookup by `own` for the successor of `key`.
 
-    `joins`: whether `own` is not on the ring yet, so that nobody can mean it. `limit`:
-    requests at most: somebody may lead us on.
+    `joins` means that `own` is not on the ring yet, so it cannot be the result. `limit`
+    is the maximum number of requests, since a malicious peer could stall us forever.
     """
 
     def __init__(
@@ -77,15 +77,15 @@ class Lookup:
         self.ring, self.key, self.own, self.joins = ring, key, own, joins
         self.limit, self.done = limit, False
         self.owner: Contact | None = None
-        self.followers: tuple[Contact, ...] = ()  # of the owner, by its own account
-        self.before: list[tuple[int, int]] = []  # (way to the key, id), nearest first
-        self.after: list[tuple[int, int]] = []  # (way from the key, id)
+        self.followers: tuple[Contact, ...] = ()  # the owner's successor list
+        self.before: list[tuple[int, int]] = []  # (distance to key, id), closest first
+        self.after: list[tuple[int, int]] = []  # (distance from key, id)
         self.candidates: dict[tuple[int, bool], Candidate] = {}
-        self.asked: list[Candidate] = []  # in order of asking: the trace
-        self.failed: set[int] = set()  # before or after the key, dead is dead
+        self.asked: list[Candidate] = []  # in query order, for the trace
+        self.failed: set[int] = set()  # shared by both sides of the key
 
     def add(self, contacts: Sequence[Contact], follows: bool, hop: int = 1) -> None:
-        """Take in candidates; those of our own tables are at hop 1."""
+        """Add candidates; those from our own tables are at hop 1."""
         for one in contacts:
             name = (one.id, follows)
             ours = one == self.own
@@ -96,11 +96,11 @@ class Lookup:
                 insort(self.after, (self.ring.gap(self.key, one.id), one.id))
             else:
                 insort(self.before, (self.ring.gap(one.id, self.key), one.id))
-            if ours:  # nobody has to tell us that we are here
+            if ours:  # we need not query ourselves
                 candidate.state = State.ANSWERED
 
     def step(self, now: float) -> Candidate | None:
-        """Return whom to ask now, or None: wait, or it is `done`."""
+        """Return the next peer to query, or None if waiting or `done`."""
         nearest = self._nearest_before()
         if nearest is None or nearest.state is State.ANSWERED:
             nearest = self._first_after()
@@ -126,7 +126,7 @@ class Lookup:
         after: Sequence[Contact],
         now: float,
     ) -> None:
-        """Hear whom a peer before the key names."""
+        """Handle the contacts returned by a peer that precedes the key."""
         self._answered(peer, [one.id for one in (*before, *after)], now)
         self.add(before, follows=False, hop=peer.hop + 1)
         self.add(after, follows=True, hop=peer.hop + 1)
@@ -138,7 +138,7 @@ class Lookup:
         successors: Sequence[Contact],
         now: float,
     ) -> None:
-        """Hear that a peer after the key is there, and who stands before it."""
+        """Handle the predecessor and successors returned by a peer after the key."""
         before = [predecessor] if predecessor is not None else []
         self._answered(peer, [one.id for one in before], now)
         self.followers = tuple(successors)
@@ -147,16 +147,16 @@ class Lookup:
         self.add(newcomers, True, peer.hop + 1)
 
     def on_slow(self, peer: Candidate) -> None:
-        """Hear that a peer is late."""
+        """Mark a peer as slow, so that the next candidate is queried too."""
         peer.state = State.SLOW
 
     def on_failure(self, peer: Candidate, now: float) -> None:
-        """Hear that a peer did not answer in time, or refused."""
+        """Mark a peer as failed: it timed out or refused the request."""
         peer.state, peer.ended_s = State.FAILED, now
         self.failed.add(peer.contact.id)
 
     def steps(self) -> tuple[Step, ...]:
-        """Return the trace: every request, in order of asking."""
+        """Return the trace: all requests in the order they were sent."""
         words = {State.ANSWERED: "answered", State.FAILED: "failed"}
         return tuple(
             Step(c.contact.id, c.hop, c.asked_s, c.ended_s, word, c.returned)
@@ -165,7 +165,7 @@ class Lookup:
         )
 
     def _nearest_before(self) -> Candidate | None:
-        """Return the best of those before the key; one whose way on is dead is none."""
+        """Return the closest candidate before the key, skipping dead ends."""
         leads_on = self._first_after() is not None
         for _, node_id in self.before:
             candidate = self.candidates[node_id, False]
@@ -191,12 +191,12 @@ class Lookup:
         peer.state, peer.ended_s, peer.returned = State.ANSWERED, now, tuple(named)
 
 
-# Lookups carried out. An iterative one costs the asker a round trip a step and leaves
-# it in control; a recursive one costs half of that, and the asker sees only its end.
+# Running lookups. An iterative lookup costs a round trip per hop and leaves the
+# originator in control; a recursive one costs half that, but shows only the result.
 
 
 class Found(NamedTuple):
-    """What a lookup found: the owner, those that follow it, and the way there."""
+    """The result of a lookup: the key's owner, its successors, and the path."""
 
     owner: Contact | None
     followers: tuple[Contact, ...] = ()
@@ -204,7 +204,7 @@ class Found(NamedTuple):
 
 
 class LookupFailed(P2PError):
-    """No way led to the owner of a key."""
+    """A lookup found no route to the owner of a key."""
 
     def __init__(self, key: int, id_bits: int) -> None:
         super().__init__(
@@ -229,7 +229,7 @@ class Walk:
     def start(
         self, before: Sequence[Contact], after: Sequence[Contact] = (), hop: int = 1
     ) -> None:
-        """Begin with these contacts before and after the key."""
+        """Start the lookup from these contacts before and after the key."""
         self.lookup.add(before, follows=False, hop=hop)
         self.lookup.add(after, follows=True, hop=hop)
         self._go_on()
@@ -286,11 +286,11 @@ class Walk:
 
 
 def ended(_: Found) -> None:
-    """Hear nothing any more: the walk has ended once."""
+    """Do nothing; replaces `on_end` once a lookup has ended."""
 
 
 def place_through(position: Position, via: Address, on_end: OnFound) -> None:
-    """Look up who follows a position's own id, through the member at an address."""
+    """Look up the successor of a position's own id through the node at `via`."""
 
     def met(contact: Contact, _: object) -> None:
         walk = Walk(position, position.me.id, on_end, joins=True)
@@ -300,18 +300,18 @@ def place_through(position: Position, via: Address, on_end: OnFound) -> None:
     position.peers.greet(position.me.id, via, GetLinks, met, nobody)
 
 
-# Recursive lookups: each peer passes the question on, the last one answers the asker.
-# Every peer on the way acknowledges at once, so whoever asked a dead one tries the next
-# best. The asker asks the owner itself, as after a walk, and walks if no answer comes.
-# The price: the answer goes where the question says, so a liar can have one datagram
-# sent to an address of its choice for each of its own. Walks answer who asked.
+# Recursive lookups: each peer forwards the query, and the last replies to the origin.
+# Each hop is acknowledged at once, so a sender can bypass a dead peer. The origin then
+# queries the owner itself, and falls back to an iterative lookup on a timeout. The
+# cost: the reply goes to the address in the query, so an attacker can reflect one
+# datagram per query to any address. Iterative lookups reply only to the sender.
 
 MAX_SEEN = 1024
-"""Lookups passed on that are remembered, so that a resent one is passed on once."""
+"""Maximum forwarded lookups remembered, so that a resent one is forwarded once."""
 
 
 class Relays:
-    """The recursive lookups of one position: its own, and those it passes on."""
+    """The recursive lookups of one position: its own and those it forwards."""
 
     def __init__(self, position: Position) -> None:
         self.position, self.ctx = position, position.ctx
@@ -342,7 +342,7 @@ class Relays:
         self._pass_on(key, Relay(b"-", b"", b"", b"", origin, route))
 
     def on_relay(self, request: Relay) -> None:
-        """Pass a peer's lookup on, or end it."""
+        """Forward a peer's lookup, or reply to its origin."""
         position, origin = self.position, request.origin
         position.peers.claims.contacts([origin])
         key = position.ring.unpack(request.key)
@@ -355,15 +355,15 @@ class Relays:
             self._pass_on(key, request, position.ring.pack(position.me.id))
 
     def _pass_on(self, key: int, request: Relay, *ours: bytes) -> None:
-        """Pass a lookup to the nearest before the key, or end it with those after."""
+        """Forward to the closest preceding node, or reply with the key's successors."""
         ring, origin = self.position.ring, request.origin
         before, after = self.position.next_hops(key)
         names = tuple(map(self.position.peers.claims.name, after))
         path, own = (*request.path, *ours), ring.pack(self.position.me.id)
 
         def end() -> None:
-            if names:  # if not, the asker will notice that nothing comes
-                # Through the network even to ourselves: nothing ends while it begins.
+            if names:  # otherwise the origin times out
+                # Sent even to ourselves, so a lookup never ends synchronously.
                 reply = Routed(request.route, own, names, path)
                 self.ctx.send((unpack_host(origin.host), origin.port), reply)
 
@@ -377,7 +377,7 @@ class Relays:
         make: Callable[..., Relay],
         end: Callable[[], None],
     ) -> None:
-        """Pass a lookup to the first peer that takes it; if there is none, end it."""
+        """Forward to the first peer that acknowledges; call `end` if none does."""
         to, tried = next(left, None), False
         if to is None:
             end()
@@ -385,7 +385,7 @@ class Relays:
 
         def next_one() -> None:
             nonlocal tried
-            if not tried:  # slow first, then failed: one of them is enough
+            if not tried:  # a peer may be reported slow, then failed
                 tried = True
                 self._try(left, make, end)
 
@@ -393,7 +393,7 @@ class Relays:
         self.position.peers.ask(me, to, make, lambda _: None, next_one, next_one)
 
     def _steps(self, reply: Routed, began_s: float) -> tuple[Step, ...]:
-        """Return the way a lookup took; when each peer had it, the asker cannot see."""
+        """Return the path of a lookup; the origin cannot see per-hop times."""
         ids = [self.position.ring.unpack(raw) for raw in reply.path]
         now_s = self.ctx.now()  # equal times mark the steps as one forwarded request
         return tuple(

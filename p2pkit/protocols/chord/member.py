@@ -1,12 +1,13 @@
-"""Chord: a member of the ring that looks keys up, and keeps values for others.
+"""The Chord node: looks up keys and stores values for other nodes.
 
-What it shows: the ring answers one question, who owns a key. To put is to ask that and
-to leave the value there and at the nodes that follow; to get is to ask and to fetch.
-Virtual nodes need nothing new: a node has as many positions as it likes to carry load,
-and messages say which one they mean.
+What it shows: the ring provides one operation, mapping a key to its node. A put looks
+up the key and stores the value at that node and its successors; a get looks it up and
+fetches. Virtual nodes need nothing new: a node takes several positions, in proportion
+to the load it wants, and each message names the position it is for.
+
 Source: I. Stoica et al., "Chord", ToN 2003, figures 5 and 6, and 6.2 for virtual nodes;
-CFS, SOSP 2001, for values and copies.
-Simplified: values do not expire, and those put under a chosen key prove nothing.
+CFS, SOSP 2001, for storage and replication.
+Simplified: values do not expire, and those under a chosen key are not authenticated.
 Read first: ``node.py``. Read next: ``joining.py``, ``values.py``.
 """
 
@@ -61,7 +62,7 @@ class Chord(RingNode):
         ]
         self.timers = Timers(ctx, self.positions)
         self._operations = 0
-        self.members = Membership(self)  # how we come, and stay
+        self.members = Membership(self)  # joining, maintenance, leaving
         self.values = Values(self)
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
@@ -90,7 +91,7 @@ class Chord(RingNode):
         return operation
 
     def find(self, key: int, on_end: OnFound) -> None:
-        """Look up a key from the position of ours that is nearest before it."""
+        """Look up a key from our position that most closely precedes it."""
         own = min(self.positions, key=lambda one: self.ring.gap(one.me.id, key))
         own.find(key, on_end)
 
@@ -204,12 +205,12 @@ class Chord(RingNode):
         return msgspec.msgpack.encode(Saved(list(known), items))
 
     def restore(self, saved: bytes) -> None:
-        """Load what `save` returned; the values find their owners again.
+        """Load the state from `save`; replication returns the values to their owners.
 
         Raises
         ------
         LocalProtocolError
-            If the bytes are not what `save` makes.
+            If the saved state is corrupt.
         """
         now = self.ctx.now()
         try:
@@ -258,20 +259,20 @@ class Chord(RingNode):
 
 
 class Saved(msgspec.Struct, array_like=True):
-    """What is kept: addresses, and for each position its keys, versions and values."""
+    """The saved state: peer addresses, and each position's keys, versions, values."""
 
     known: list[tuple[str, int]]
     items: list[list[tuple[bytes, int, bytes]]]
 
 
-# Placing: rings with perfect tables, without joining, for experiments.
+# Building a stable ring directly, for experiments.
 #
-# A ring of 16,384 nodes would take long to join one by one, and what is measured on it
-# is the lookup. So its tables are computed; lookups on it are the listing's own.
+# Joining 16,384 nodes one by one would be slow, and the experiments measure only
+# lookups. So the tables are computed here; lookups still run the normal code.
 
 
 def place_all(nodes: Sequence[Chord]) -> None:
-    """Give every position of these nodes the tables of a ring at rest; no timers."""
+    """Fill the tables of all positions as in a stable ring; starts no timers."""
     places = sorted(
         (place for node in nodes for place in node.positions),
         key=lambda place: place.me.id,

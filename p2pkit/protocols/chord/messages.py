@@ -1,6 +1,7 @@
-"""Messages of Chord: ten requests and what answers them, as tagged msgpack.
+"""Chord's messages: ten requests and their replies, as tagged msgpack.
 
-A request says from which position to which it goes; a node may have several.
+A request names the sending and the receiving position, since a node may have several.
+
 Source: I. Stoica et al., "Chord", ToN 2003, figures 5 and 6. Read next: ``peers.py``.
 """
 
@@ -14,19 +15,19 @@ from msgspec import Meta
 from p2pkit.core import Message, MsgpackCodec
 
 MAX_BYTES = 1400
-"""Longest message: an answer that names 30 contacts, on any path without fragments."""
+"""Maximum message size: fits a reply with 30 contacts and avoids IP fragmentation."""
 
 MAX_VALUE_BYTES = 900
-"""Longest value; with its envelope it still fits one datagram."""
+"""Maximum value size, so that a value and its headers fit one datagram."""
 
 MAX_HOPS = 20
-"""Peers that a recursive lookup may pass: as many as 2**40 nodes would need."""
+"""Maximum hops of a recursive lookup: what a ring of 2**40 nodes would need."""
 
 MAX_VERSION = 2**63 - 1
-"""Nobody gets there by counting; what is put at it stays at it."""
+"""Maximum version; unreachable by counting, and further puts do not increase it."""
 
 MAX_OFFERED = 24
-"""Keys in one offer."""
+"""Maximum number of keys in one offer."""
 
 Tid = Annotated[bytes, Meta(min_length=1, max_length=8)]
 WireId = Annotated[bytes, Meta(max_length=20)]  # msgpack's integers end at 64 bits
@@ -35,7 +36,7 @@ Version = Annotated[int, Meta(ge=0, le=MAX_VERSION)]
 
 
 class Peer(msgspec.Struct, frozen=True, array_like=True):
-    """A contact on the wire; its host as 4 bytes, or 16 of IPv6."""
+    """A contact on the wire; the host is 4 bytes (IPv4) or 16 bytes (IPv6)."""
 
     id: WireId
     host: Annotated[bytes, Meta(min_length=4, max_length=16)]
@@ -49,7 +50,7 @@ Versions = Annotated[tuple[tuple[WireId, Version], ...], Meta(max_length=MAX_OFF
 
 
 class Request(Message, frozen=True):
-    """Base of the requests; `to` is empty while we only know an address."""
+    """The base class of requests; `to` is empty if only the address is known."""
 
     tid: Tid
     sender_id: WireId
@@ -57,33 +58,33 @@ class Request(Message, frozen=True):
 
 
 class Ping(Request, frozen=True):
-    """Ask whether a position is there."""
+    """A liveness check of a position."""
 
 
 class FindSuccessor(Request, frozen=True):
-    """Ask for the way to the node that a key belongs to."""
+    """A request for the next hops toward the successor of a key."""
 
     key: WireId
 
 
 class GetLinks(Request, frozen=True):
-    """Ask for predecessor and successor list."""
+    """A request for the receiver's predecessor and successor list."""
 
 
 class Notify(Request, frozen=True):
-    """Say that we may be your predecessor."""
+    """The paper's notify: the sender may be the receiver's predecessor."""
 
 
 class Displaced(Request, frozen=True):
-    """Say that somebody stands between us now: stabilize."""
+    """A hint to stabilize: a new node lies between the receiver and the sender."""
 
 
 class Leave(Request, frozen=True):
-    """Say that we are about to go."""
+    """A notice that the sender is leaving the ring."""
 
 
 class Relay(Request, frozen=True):
-    """Pass a lookup on; whoever is nearest before the key answers `origin`."""
+    """A recursive lookup; the closest node preceding the key replies to `origin`."""
 
     key: WireId
     origin: Peer
@@ -92,7 +93,7 @@ class Relay(Request, frozen=True):
 
 
 class Store(Request, frozen=True):
-    """Keep a value; version 0 asks the owner for the next one."""
+    """A request to store a value; with version 0 the owner assigns the next one."""
 
     key: WireId
     value: Value
@@ -100,66 +101,66 @@ class Store(Request, frozen=True):
 
 
 class Fetch(Request, frozen=True):
-    """Ask for the value under a key."""
+    """A request for the value stored under a key."""
 
     key: WireId
 
 
 class Offer(Request, frozen=True):
-    """Say what we hold that you should hold as well: keys and versions."""
+    """The keys and versions that the sender holds and the receiver should replicate."""
 
     held: Versions
 
 
 class Reply(Message, frozen=True):
-    """Base of the answers."""
+    """The base class of replies."""
 
     tid: Tid
     sender_id: WireId
 
 
 class Done(Reply, frozen=True):
-    """It is done; after a store, the version now held."""
+    """An acknowledgment; after a `Store`, it carries the stored version."""
 
     version: Version = 0
 
 
 class Nearer(Reply, frozen=True):
-    """Contacts before the key, nearest first, and after it, if the list goes so far."""
+    """Contacts preceding the key, closest first, and its successors if known."""
 
     before: Peers
     after: Peers
 
 
 class Links(Reply, frozen=True):
-    """Predecessor, if known, and successor list."""
+    """The sender's predecessor, if known, and its successor list."""
 
     predecessor: Peer | None
     successors: Peers
 
 
 class Routed(Reply, frozen=True):
-    """The end of a recursive lookup: who follows the key, and who passed it on."""
+    """The result of a recursive lookup: the key's successors and the path taken."""
 
     successors: Peers
     path: Path
 
 
 class Held(Reply, frozen=True):
-    """The value under a key, if there is one."""
+    """The reply to `Fetch`: the value, or None if the key is not stored."""
 
     value: Value | None
     version: Version = 0
 
 
 class Missing(Reply, frozen=True):
-    """What was offered and is not held here."""
+    """The reply to `Offer`: the offered keys that the sender lacks."""
 
     keys: Keys
 
 
 class Refused(Reply, frozen=True):
-    """It was not done; `code` says why, see `REFUSALS`."""
+    """A rejection of a request; `code` is a key of `REFUSALS`."""
 
     code: Annotated[int, Meta(ge=0, le=255)]
 
@@ -171,15 +172,15 @@ REFUSALS = {
     FULL: "holds as many values as it may",
     NOT_MINE: "the key belongs to another node",
 }
-"""What each code of a refusal says."""
+"""The description of each refusal code."""
 
 ANSWERS: dict[type[Request], type[Reply]] = {
     Ping: Done, Notify: Done, Displaced: Done, Leave: Done, Relay: Done, Store: Done,
     FindSuccessor: Nearer, GetLinks: Links, Fetch: Held, Offer: Missing,
 }  # fmt: skip
-"""What answers each request."""
+"""The expected reply type for each request type."""
 
 CODEC = MsgpackCodec(
     *ANSWERS, *dict.fromkeys(ANSWERS.values()), Routed, Refused, max_bytes=MAX_BYTES
 )
-"""What Chord and its naive twin speak."""
+"""The codec shared by `Chord` and `NaiveChord`."""

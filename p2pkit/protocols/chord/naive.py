@@ -1,10 +1,11 @@
-"""Naive Chord: the pseudocode of the paper as it stands, and how its rings break.
+"""Naive Chord: the paper's pseudocode as published, and how its rings break.
 
-What it shows: with a single successor, and neighbors believed before they answer, one
-crash cuts the ring for good, and so does a newcomer that dies early. ``node.py`` and
-its siblings have successor lists, ask before they believe, and go around the dead.
-Source: I. Stoica et al., "Chord", ToN 2003, figures 5 and 6; for what is wrong with
-them P. Zave, "Using Lightweight Modeling to Understand Chord", CCR 2012.
+What it shows: with a single successor, adopted before it has responded, one crash
+breaks the ring permanently, as does a new node that fails early. ``node.py`` and its
+siblings add successor lists, check peers before adopting them, and bypass failed nodes.
+
+Source: I. Stoica et al., "Chord", ToN 2003, figures 5 and 6; for their flaws, P. Zave,
+"Using Lightweight Modeling to Understand Chord", CCR 2012.
 """
 
 from __future__ import annotations
@@ -20,16 +21,16 @@ from p2pkit.protocols.chord.peers import RingNode
 from p2pkit.protocols.chord.ring import ChordConfig
 
 OnFound = Callable[[Contact | None], None]
-IGNORED = (lambda _: None), (lambda: None)  # whether there is an answer, or none
+IGNORED = (lambda _: None), (lambda: None)  # no-op reply and failure callbacks
 
 
 class NaiveChord(RingNode):
-    """One node with one successor; it keeps no values."""
+    """A Chord node with a single successor; it stores no values."""
 
     def __init__(self, ctx: Context, config: ChordConfig | None = None) -> None:
         super().__init__(ctx, config)
         self.me, self.fingers = ctx.me, Fingers(self.ring, ctx.me)
-        self.successor = self.me  # alone, we follow ourselves
+        self.successor = self.me  # a lone node is its own successor
         self.predecessor: Contact | None = None
 
     @property
@@ -40,7 +41,7 @@ class NaiveChord(RingNode):
     # Figure 5: find_successor and closest_preceding_node.
 
     def lookup(self, key: int) -> Operation[Contact]:
-        """Find the node that `key` belongs to, one finger after the other."""
+        """Find the successor of `key` by following fingers."""
         operation: Operation[Contact] = Operation("lookup", key)
         dead = PeerUnreachable("a node on the way is dead, and there is no other way")
 
@@ -61,7 +62,7 @@ class NaiveChord(RingNode):
         return False, Routes(self.ring, self.me.id, known).before(key, 1)[0]
 
     def _walk(self, to: Address, key: int, on_end: OnFound) -> None:
-        """Ask one node after the other; if one does not answer, that was it."""
+        """Query one node after another; a single timeout fails the lookup."""
 
         def heard(reply: m.Nearer) -> None:
             (named,) = self.claims.contacts(reply.after or reply.before)
@@ -101,13 +102,13 @@ class NaiveChord(RingNode):
         self.ctx.after(self.config.stabilize_s, self._on_stabilize)
 
     def _stabilize(self, on_end: Callable[[], None]) -> None:
-        """Ask the successor for its predecessor, follow that one if it is nearer."""
+        """Ask the successor for its predecessor, and adopt that node if closer."""
 
         def heard(reply: m.Links) -> None:
             if reply.predecessor is not None:
                 (between,) = self.claims.contacts([reply.predecessor])
                 if self.ring.between(between.id, self.me.id, self.successor.id):
-                    self.successor = between  # believed before it has answered
+                    self.successor = between  # adopted before it has responded
             if self.successor != self.me:
                 self._ask(self.successor.address, m.Notify, *IGNORED)
             on_end()

@@ -1,7 +1,8 @@
-"""A position on the ring: what a Chord node knows, and what it answers.
+"""A position on the ring: a Chord node's routing state and request handlers.
 
-What it shows: all a position keeps is the node before it, the next r after it, and
-shortcuts; each key belongs to the first node at or after it.
+What it shows: a position knows only its predecessor, its r successors and its fingers;
+each key belongs to its successor, the first node at or after it.
+
 Source: I. Stoica et al., "Chord", ToN 2003, sections 4.1 to 4.4; P. Zave, 2017.
 Simplified: no proximity (ToN 5.4).
 Read first: ``ring.py``, ``lookup.py``, ``fingers.py``; ``naive.py`` for what breaks.
@@ -24,7 +25,7 @@ from p2pkit.protocols.chord.values import Replication, Storage
 
 
 class Position:
-    """One place on the ring; a node has one, or several with virtual nodes."""
+    """One identifier on the ring; a node has one, or several with virtual nodes."""
 
     def __init__(
         self, me: Contact, ctx: Context, config: ChordConfig, peers: Peers
@@ -32,10 +33,10 @@ class Position:
         self.me, self.ctx, self.config, self.peers = me, ctx, config, peers
         self.ring, self._raw = peers.ring, peers.ring.pack(me.id)
         self.predecessor: Contact | None = None
-        self.successors: list[Contact] = []  # none: we are alone, as far as we know
+        self.successors: list[Contact] = []  # empty if we know no other node
         self.fingers = Fingers(self.ring, me)
         self.joined = False
-        self._routes: Routes | None = None  # made of the tables when needed
+        self._routes: Routes | None = None  # built lazily from the tables
         self.storage = Storage(self.ring, config)
         self.stabilizer, self.rectifier = Stabilizer(self), Rectifier(self)
         self.fixer = Fixer(self)
@@ -65,7 +66,7 @@ class Position:
         return self._routes.before(key, most), beyond
 
     def find(self, key: int, on_end: OnFound) -> None:
-        """Look up the owner of a key, in the style that is set."""
+        """Look up a key's successor, iteratively or recursively as configured."""
         if self.predecessor is not None and self.owns(key):
             on_end(Found(self.me, tuple(self.successors)))
         elif self.config.lookup == "recursive":
@@ -74,7 +75,7 @@ class Position:
             Walk(self, key, on_end).start(*self.next_hops(key))
 
     def answer(self, sender: Contact, request: m.Request) -> m.Reply:
-        """Return the answer to a request."""
+        """Handle a request and return the reply."""
         head, names = (request.tid, self._raw), self.peers.claims.names
         if not self.joined:
             return m.Refused(*head, m.OUTSIDE)
@@ -105,7 +106,7 @@ class Position:
     def links(
         self, peer: Contact, reply: m.Links
     ) -> tuple[Contact | None, list[Contact]]:
-        """Return predecessor and successors that `peer` says it has, checked."""
+        """Validate and return the predecessor and successors that `peer` reported."""
         after = self.peers.claims.contacts(reply.successors)
         require_order(self.ring, peer.id, after)
         before = self.peers.claims.contacts(
@@ -114,19 +115,19 @@ class Position:
         return (before[0] if before else None), after
 
     def follow(self, successors: Sequence[Contact]) -> None:
-        """Take over a successor list, which is ours from now on."""
+        """Replace the successor list, and the first finger with it."""
         self.successors = list(successors)
         if self.successors:
             self.fingers.set(0, self.successors[0])
         self._routes = None
 
     def set_finger(self, index: int, contact: Contact) -> int:
-        """Enter a finger; return the next one that has to be looked up."""
+        """Set a finger; return the index of the next one to look up."""
         self._routes = None
         return self.fingers.set(index, contact)
 
     def forget(self, contact: Contact) -> None:
-        """Take a peer that does not answer out of all tables."""
+        """Remove an unresponsive peer from all tables."""
         self.successors = [one for one in self.successors if one.id != contact.id]
         self.fingers.forget(contact.id)
         if self.predecessor is not None and self.predecessor.id == contact.id:

@@ -40,7 +40,7 @@ Call = Callable[[], None]
 
 
 class Peers:
-    """Our side of every exchange; `on_lost` hears of each peer that does not answer."""
+    """A node's outgoing requests; `on_lost` is called for each unresponsive peer."""
 
     def __init__(
         self, ctx: Context, config: ChordConfig, on_lost: Callable[[Contact], None]
@@ -50,7 +50,7 @@ class Peers:
         self.requests = Requests(
             ctx, resend_s=config.resend_s, timeout_s=config.timeout_s
         )
-        self.checking: set[int] = set()  # who is being asked whether it is there
+        self.checking: set[int] = set()  # ids with a liveness check in flight
 
     def ask(
         self,
@@ -62,7 +62,7 @@ class Peers:
         on_slow: Call | None = None,
     ) -> None:
         """Send a request; exactly one of `on_reply` and `on_failure` will be called."""
-        if self.requests.full:  # that is our trouble, not the peer's
+        if self.requests.full:  # a local limit, so do not blame the peer
             self.ctx.after(0.0, on_failure)
             return
 
@@ -70,7 +70,7 @@ class Peers:
 
         def answered(reply: Reply) -> None:
             if reply.sender_id != pack(to.id):
-                failed()  # another node lives there now
+                failed()  # another node has this address now
             else:
                 self._hand(reply, on_reply, on_failure)
 
@@ -105,9 +105,9 @@ class Peers:
     def check(
         self, me: int, contact: Contact, on_alive: Call, on_gone: Call | None = None
     ) -> None:
-        """Ask a peer if it is a member, unless we are asking it, or too many, already.
+        """Ping a peer, unless it is already being checked or too many checks are open.
 
-        So whoever makes us ask, by a forged request, cannot make us ask much.
+        The limit bounds the traffic that forged requests can trigger.
         """
         if len(self.checking) >= self.config.max_checks or contact.id in self.checking:
             return
@@ -121,7 +121,7 @@ class Peers:
         self.ask(me, contact, Ping, partial(end, on_alive), partial(end, on_gone))
 
     def on_reply(self, sender: Address, reply: Reply) -> None:
-        """Hand an answer to whoever waits for it."""
+        """Dispatch a reply to its pending request."""
         pending = self.requests.settle(sender, reply.tid)
         if pending is None:
             reason = "answer nobody waits for"
@@ -134,7 +134,7 @@ class Peers:
 
     def _hand(self, reply: Reply, on_reply: OnReply, on_failure: Call) -> None:
         if isinstance(reply, Refused):
-            on_failure()  # it is there, and will not
+            on_failure()  # the peer is alive but refused
             return
         try:
             on_reply(reply)
@@ -143,17 +143,17 @@ class Peers:
             raise
 
 
-# Tables: what any node of a ring shows of itself, be it `Chord` or its naive twin.
+# The base class of `Chord` and `NaiveChord`, which exposes their tables.
 #
-# Both speak the same messages, and know predecessor, successors and fingers. So one
-# picture, one oracle and one model check serve both, and their rings can be compared.
+# Both use the same messages and have a predecessor, successors and fingers. So one
+# visualization, oracle and model check serve both, and their rings can be compared.
 
 
 class RingNode(Protocol):
-    """A node with one position on the ring, or several."""
+    """A node with one or more positions on the ring."""
 
     codec: ClassVar[MsgpackCodec] = CODEC
-    topology = None  # it finds the others by itself
+    topology = None  # it discovers peers itself
     Config = ChordConfig
     positions: Any  # each has `me`, `predecessor`, `successors` and `fingers`
 
@@ -161,7 +161,7 @@ class RingNode(Protocol):
         self.ctx, self.config = ctx, ChordConfig.of(config)
         self.peers = Peers(ctx, self.config, self._on_lost)
         self.ring, self.claims = self.peers.ring, self.peers.claims
-        self.positions = (self,)  # whoever has several says so
+        self.positions = (self,)  # overridden for virtual nodes
 
     @staticmethod
     def choose_id(rng: Rng, address: Address, config: ChordConfig | None = None) -> int:
@@ -172,7 +172,7 @@ class RingNode(Protocol):
         return rng.getrandbits(config.id_bits)
 
     def neighbors(self) -> Iterator[Edge]:
-        """Yield each position after the first, and after each those it is linked to."""
+        """Yield each extra position, and each position's links to other nodes."""
         for number, one in enumerate(self.positions):
             if number:
                 yield Edge("position", one.me)
@@ -192,7 +192,7 @@ class RingNode(Protocol):
         }
 
     def stop(self) -> None:
-        """Forget what was asked; whoever has the words says goodbye first."""
+        """Cancel pending requests; a subclass may notify its neighbors first."""
         self.peers.requests.stop()
 
     def _show(self, position: Any) -> dict[str, Any]:
@@ -206,4 +206,4 @@ class RingNode(Protocol):
         }
 
     def _on_lost(self, contact: Contact) -> None:
-        """Hear that a peer does not answer."""
+        """Handle an unresponsive peer; does nothing by default."""

@@ -1,8 +1,9 @@
-"""Rectifying: how a position keeps the one before it.
+"""Rectify: how a position maintains its predecessor.
 
-What it shows: who says it stands before us is believed when it answers, and only if it
-is nearer than the one we know or that one is dead. Believing at once would let a
-forged or dying node cut us off; keeping a dead one would hide the living behind it.
+What it shows: a notifying node becomes the predecessor only after it responds, and only
+if it is closer than the current one or that one is dead. Adopting it at once would let
+a forged or failing node cut us off; keeping a dead one would hide live nodes behind it.
+
 Source: P. Zave, "How to Make Chord Correct", 2017, section 4 (rectify).
 Read next: ``joining.py``.
 """
@@ -23,13 +24,13 @@ Call = Callable[[], None]
 
 
 class Rectifier:
-    """Keeps the predecessor of one position right."""
+    """Maintains the predecessor of one position."""
 
     def __init__(self, position: Position) -> None:
         self.position, self.peers = position, position.peers
 
     def on_notify(self, contact: Contact) -> None:
-        """Hear from a peer that it may be our predecessor (Zave: rectify)."""
+        """Handle a notify from a peer that may be our predecessor (Zave: rectify)."""
         position, before = self.position, self.position.predecessor
         if contact.id == position.me.id or contact == before:
             return
@@ -39,14 +40,14 @@ class Rectifier:
             self._check(before)
 
     def on_leave(self, contact: Contact) -> None:
-        """Hear that a peer goes; believed when it does not answer as a member."""
+        """Handle a leave notice; the neighbor is removed only if a ping confirms it."""
         position = self.position
         near = [*position.successors, position.predecessor]
         if contact in near:
             self._check(contact)
 
     def check_predecessor(self, on_end: Call) -> None:
-        """Find out whether the predecessor is there; if not there is none."""
+        """Ping the predecessor and clear it if it has failed."""
         before = self.position.predecessor
 
         def gone() -> None:
@@ -60,15 +61,15 @@ class Rectifier:
             self._ask(before, Ping, lambda _: on_end(), gone)
 
     def _check(self, contact: Contact) -> None:
-        """Forget a peer unless it answers as a member."""
+        """Ping a peer and remove it unless it responds as a ring member."""
         position = self.position
         gone = partial(position.forget, contact)
         self.peers.check(position.me.id, contact, lambda: None, gone)
 
     def _precede(self, contact: Contact) -> None:
-        """Take a predecessor that has answered, if it is still the nearest.
+        """Adopt a peer that has responded as predecessor, if it is still the closest.
 
-        Whoever is not the nearest now is told, or it would notice a period later.
+        The farther node is sent `Displaced`, so it need not wait for its next round.
         """
         position, before = self.position, self.position.predecessor
         farther: Contact | None = contact

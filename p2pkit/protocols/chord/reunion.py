@@ -25,11 +25,12 @@ if TYPE_CHECKING:
     from p2pkit.protocols.chord.node import Position
 
 REMEMBERED = 16
-"""Addresses kept; more push out the oldest. Ours: one of the other half is enough."""
+"""Maximum lost addresses kept, oldest evicted. Our choice: one live address
+suffices."""
 
 
 class Reunion:
-    """The members that one node has lost sight of, and how it finds them again."""
+    """A node's passive list of lost members, which it probes to merge rings."""
 
     def __init__(self, host: Chord) -> None:
         self.host = host

@@ -1,7 +1,8 @@
-"""The ring: ids in a circle, intervals on it, and who may stand where.
+"""The identifier circle: ids, intervals, and the validation of ids.
 
-What it shows: everything in Chord is a question about the clockwise way from one id
-to another, so the wrap-around at zero is written once, here, and nowhere else.
+What it shows: every decision in Chord depends on the clockwise distance between two
+ids, so the wrap-around at zero is implemented here and nowhere else.
+
 Source: I. Stoica et al., "Chord", IEEE/ACM Transactions on Networking 2003, 4.2.
 Read next: ``lookup.py``, ``fingers.py``, ``node.py``.
 """
@@ -27,7 +28,7 @@ from p2pkit.core import (
 )
 from p2pkit.protocols.chord.messages import Peer
 
-# Settings of Chord: the ring, its repair and its copies, each with its origin.
+# Chord's settings for the ring, stabilization and replication, with their sources.
 
 Seconds = Annotated[float, Meta(gt=0.0)]
 
@@ -116,23 +117,23 @@ class Ring:
         self.size_bytes = (id_bits + 7) // 8
 
     def gap(self, start: int, end: int) -> int:
-        """Return how far it is clockwise from `start` to `end`; 0 if they are one."""
+        """Return the clockwise distance from `start` to `end`; 0 if they are equal."""
         return (end - start) & self.mask
 
     def within(self, place: int, after: int, upto: int) -> bool:
-        """Return whether `place` is in ``(after, upto]``; if those are one, all is."""
+        """Return whether `place` is in ``(after, upto]``; equal ends mean any id."""
         mask = self.mask
         whole = (upto - after) & mask
         return not whole or 0 < (place - after) & mask <= whole
 
     def between(self, place: int, after: int, before: int) -> bool:
-        """Return whether `place` is in ``(after, before)``, the ends left out."""
+        """Return whether `place` is in the open interval ``(after, before)``."""
         return place != before and place != after and self.within(place, after, before)
 
     def key_of(self, key: int) -> int:
-        """Return `key` if it is one.
+        """Validate and return `key`.
 
-        Raises `LocalProtocolError` if it is no number of this id space.
+        Raises `LocalProtocolError` if it is outside the id space.
         """
         if not 0 <= key <= self.mask:
             reason = (
@@ -142,15 +143,15 @@ class Ring:
         return int(key)
 
     def key_for(self, value: bytes) -> int:
-        """Return the key a value has by itself: the first bits of its SHA-1."""
+        """Return a value's content key: the first `id_bits` bits of its SHA-1."""
         return _first_bits(value, self.id_bits)
 
     def pack(self, number: int) -> bytes:
-        """Return an id as it crosses the wire."""
+        """Encode an id for the wire."""
         return int.to_bytes(number, self.size_bytes, "big")
 
     def unpack(self, raw: bytes) -> int:
-        """Return the id in `raw`, or raise `RemoteProtocolError` if it is none."""
+        """Decode an id; raises `RemoteProtocolError` if its size is wrong."""
         number = int.from_bytes(raw, "big")
         if len(raw) != self.size_bytes or number > self.mask:
             reason = "id of the wrong size"
@@ -160,12 +161,12 @@ class Ring:
 
 @lru_cache(maxsize=1 << 16)
 def positions_at(address: Address, count: int, id_bits: int) -> tuple[int, ...]:
-    """Return the ids that belong to an address: hashes of it, and of its copies.
+    """Return the ids of the virtual nodes at an address.
 
     The first is the SHA-1 of ``HOST:PORT``, the others of ``HOST:PORT/1``, ``/2`` ...,
-    cut to their first `id_bits`. Whoever knows an address can check its ids, so a peer
-    cannot choose where on the ring it stands without choosing its address. That does
-    not stop those who have many addresses, or try many ports.
+    truncated to `id_bits`. Any node can check an address's ids, so a peer cannot choose
+    its position without choosing its address. This does not stop an attacker who has
+    many addresses or tries many ports.
 
     Examples
     --------
@@ -179,13 +180,13 @@ def positions_at(address: Address, count: int, id_bits: int) -> tuple[int, ...]:
 
 @lru_cache(maxsize=1 << 16)
 def pack_host(host: str) -> bytes:
-    """Return the 4 or 16 bytes of a numeric host."""
+    """Encode an IP address as 4 or 16 bytes."""
     return ipaddress.ip_address(host).packed
 
 
 @lru_cache(maxsize=1 << 16)
 def unpack_host(raw: bytes) -> str:
-    """Return the host that 4 or 16 bytes stand for, or raise `RemoteProtocolError`."""
+    """Decode an IP address of 4 or 16 bytes, or raise `RemoteProtocolError`."""
     if len(raw) not in (4, 16):
         reason = "contact whose host is no address"
         raise RemoteProtocolError(reason)
@@ -200,7 +201,7 @@ def _first_bits(data: bytes, id_bits: int) -> int:
 def own_ids(me: Contact, rng: Rng, config: ChordConfig) -> list[int]:
     """Return the ids of a node's positions, its own id first.
 
-    Raises `LocalProtocolError` if ids are hashed and its own does not belong to its
+    Raises `LocalProtocolError` if ids are hashed and its id does not match its
     address.
     """
     count, bits = config.virtual_nodes, config.id_bits
@@ -217,11 +218,11 @@ def own_ids(me: Contact, rng: Rng, config: ChordConfig) -> list[int]:
     return list(dict.fromkeys(found))
 
 
-# Successor lists keep a ring whole. Published Chord could lose nodes because a list was
-# believed that skipped one, or whose head was dead. So a list is taken over only from a
-# head *that has just answered*, and only as long as it goes on clockwise.
-# Source: P. Zave, "How to Make Chord Correct", 2017, section 4: the list of a node is
-# its head and the head's own list, without the last.
+# Successor lists keep the ring connected. Published Chord could lose nodes by adopting
+# a list that skipped a node or whose head was dead. So a list is adopted only from a
+# head *that has just responded*, and only as far as it continues clockwise.
+# Source: P. Zave, "How to Make Chord Correct", 2017, section 4: a node's list is its
+# head followed by the head's own list without its last entry.
 
 
 def extend(
@@ -229,7 +230,7 @@ def extend(
 ) -> list[Contact]:
     """Return the successor list of `own`: its head, then the head's list.
 
-    It ends where the head's list comes around to `own`.
+    It is truncated where the head's list wraps around to `own`.
 
     Examples
     --------
@@ -250,9 +251,9 @@ def extend(
 def require_order(
     ring: Ring, start: int, contacts: Sequence[Contact], reached: int = 0
 ) -> None:
-    """Raise `RemoteProtocolError` unless contacts go clockwise from `start`, once.
+    """Raise `RemoteProtocolError` unless contacts are in strict clockwise order.
 
-    The first must be farther from it than `reached`: -1 lets `start` itself pass.
+    The first must be more than `reached` past `start`; -1 admits `start` itself.
     """
     for one in contacts:
         gap = ring.gap(start, one.id)
@@ -262,24 +263,22 @@ def require_order(
         reached = gap
 
 
-# Claims: with hashed ids every claim of an id, the sender's own or one about others, is
-# checked against the address it comes with. That stops who would choose its place on
-# the ring or speak for others. It does not stop those who have many addresses, those
-# who name addresses where nobody is, or who answer and lie about keys.
-# Source: CFS (F. Dabek et al., SOSP 2001), section 4.4, for ids made of addresses.
+# Id validation: with hashed ids, every id, the sender's or a third party's, is checked
+# against its address. This stops a peer from choosing its position or impersonating
+# others, but not from using many addresses, naming unused ones, or lying about keys.
+# Source: CFS (F. Dabek et al., SOSP 2001), section 4.4, for ids derived from addresses.
 
 
 class Claims:
-    """Turns contacts on the wire into contacts, if they can be true, and back."""
+    """Converts contacts to and from their wire form, validating received ids."""
 
     def __init__(self, config: ChordConfig) -> None:
         self.config, self.ring = config, Ring(config.id_bits)
 
     def contact(self, raw: bytes, address: Address) -> Contact:
-        """Return the contact of an id claimed for an address.
+        """Return the contact for an id claimed at an address.
 
-        Raises `RemoteProtocolError` if it cannot be: no id, or not one that belongs to
-        the address.
+        Raises `RemoteProtocolError` if the id is malformed or does not match.
         """
         node_id, config = self.ring.unpack(raw), self.config
         count, bits = config.virtual_nodes, config.id_bits
@@ -289,13 +288,13 @@ class Claims:
         return Contact(node_id, address)
 
     def contacts(self, peers: Sequence[Peer]) -> list[Contact]:
-        """Return contacts named by a peer, each checked."""
+        """Decode and validate the contacts that a peer sent."""
         return [
             self.contact(one.id, (unpack_host(one.host), one.port)) for one in peers
         ]
 
     def name(self, contact: Contact) -> Peer:
-        """Return a contact as it crosses the wire."""
+        """Encode a contact for the wire."""
         return Peer(
             self.ring.pack(contact.id),
             pack_host(contact.address[0]),
@@ -303,5 +302,5 @@ class Claims:
         )
 
     def names(self, contacts: Sequence[Contact]) -> tuple[Peer, ...]:
-        """Return contacts as they cross the wire."""
+        """Encode several contacts for the wire."""
         return tuple(map(self.name, contacts))

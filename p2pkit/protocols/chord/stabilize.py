@@ -27,36 +27,36 @@ Call = Callable[[], None]
 
 
 class Stabilizer:
-    """Keeps the successors of one position right."""
+    """Maintains the successor list of one position."""
 
     def __init__(self, position: Position) -> None:
         self.position, self.peers = position, position.peers
-        self._waiting: list[Call] = []  # who wants to know when this round is over
+        self._waiting: list[Call] = []  # callbacks for the end of this round
 
     def enter(self, successor: Contact, on_end: Call) -> None:
-        """Stand on the ring before `successor`, and tell those around."""
+        """Join the ring just before `successor`, and stabilize to notify it."""
         self.position.joined = True
         self.position.follow([successor])
         self.stabilize(on_end)
 
     def stabilize(self, on_end: Call) -> None:
-        """Ask the successor who stands before it, and follow the nearest that answers.
+        """Ask the successor for its predecessor, and adopt the closest that responds.
 
-        A round that is under way is joined, not doubled.
+        If a round is already running, wait for it instead of starting another.
         """
         self._waiting.append(on_end)
         if len(self._waiting) == 1:
             self._ask_successor()
 
     def is_nearer(self, contact: Contact) -> bool:
-        """Return whether a member stands between us and our successor, if any."""
+        """Return whether a node lies between us and our successor, if we have one."""
         position, me = self.position, self.position.me.id
         if not position.successors:
             return contact.id != me
         return position.ring.between(contact.id, me, position.successors[0].id)
 
     def meet(self, contact: Contact, on_end: Call) -> None:
-        """Follow a nearer member that we heard of elsewhere, if it answers."""
+        """Adopt a closer node learned of elsewhere as successor, if it responds."""
         self._waiting.append(on_end)
         if len(self._waiting) == 1:
             self._ask(
@@ -64,14 +64,14 @@ class Stabilizer:
             )
 
     def on_displaced(self, sender: Contact) -> None:
-        """Hear from our successor that somebody stands between us now."""
+        """Stabilize at once when our successor reports a new node between us."""
         if self.position.successors[:1] == [sender]:
             self.stabilize(lambda: None)
 
     def _ask_successor(self) -> None:
         position = self.position
         if not position.successors and position.predecessor is not None:
-            position.follow([position.predecessor])  # the second member has found us
+            position.follow([position.predecessor])  # a second node has joined
         if not position.successors:
             self._round_ends()
             return
@@ -84,12 +84,12 @@ class Stabilizer:
         self._ask(head, GetLinks, partial(self._believe, head), gone)
 
     def _believe(self, head: Contact, reply: Links) -> None:
-        """Take over the list of a successor that has answered; then look nearer."""
+        """Adopt a responding successor's list, then try its predecessor if closer."""
         position, ring, me = self.position, self.position.ring, self.position.me.id
         before, after = position.links(head, reply)
         known = position.successors
         if known and ring.between(known[0].id, me, head.id):
-            self._ask_successor()  # we have found a nearer one meanwhile
+            self._ask_successor()  # a closer one was found in the meantime
             return
         position.follow(extend(ring, me, head, after, position.config.successors))
         if before is not None and ring.between(before.id, me, head.id):

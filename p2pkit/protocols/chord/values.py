@@ -1,7 +1,7 @@
-"""Values: put and get, once a lookup has said who owns the key, and the copies.
+"""Storage on top of lookups: put, get and replication.
 
 Source: I. Stoica et al., "Chord", ToN 2003, section 5.3.3; CFS (F. Dabek et al., SOSP
-2001), section 4, for copies on the successors.
+2001), section 4, for replicas on the successors.
 Read next: ``member.py``.
 """
 
@@ -36,11 +36,11 @@ if TYPE_CHECKING:
 
 
 TRIES = 3
-"""Lookups of one put: an owner may have got a new predecessor meanwhile."""
+"""Maximum lookups per put: the owner may have gained a new predecessor since."""
 
 
 class NotStored(P2PError):
-    """No node took a value."""
+    """No node acknowledged storing a value."""
 
     definite = False
 
@@ -52,13 +52,13 @@ class NotStored(P2PError):
 
 
 class Values:
-    """Puts and gets of one node."""
+    """The put and get operations of one node."""
 
     def __init__(self, chord: Chord) -> None:
         self.chord, self.config = chord, chord.config
 
     def put(self, key: int, value: bytes, operation: Operation[Id], tries: int) -> None:
-        """Store a value at the owner of its key, then copies at those that follow."""
+        """Store a value at its key's owner, then replicate it to the successors."""
         raw = self.chord.ring.pack(key)
 
         def found(end: Found) -> None:
@@ -93,7 +93,7 @@ class Values:
         self.chord.find(key, found)
 
     def get(self, key: int, operation: Operation[bytes | None]) -> None:
-        """Ask the owner of a key for its value, then those that hold copies."""
+        """Fetch a value from the key's owner, falling back to the replicas."""
         make = partial(Fetch, key=self.chord.ring.pack(key))
 
         def found(end: Found) -> None:
@@ -129,16 +129,15 @@ class Values:
         self.chord.peers.ask(self.chord.ctx.me.id, to, make, on_reply, on_failure)
 
 
-# Storage: the owner of a key numbers what is put there; of two versions the higher one
-# stays, so copies that cross on the way end up the same everywhere. Anybody may put, so
-# a version proves nothing: who forges the highest keeps others from counting on, and
-# not from putting.
+# Storage: a key's owner assigns version numbers, and the higher version wins, so
+# replicas converge even if updates cross. Any node may put, so versions are not
+# authenticated: forging the maximum version stops the count but not later puts.
 
 Head = tuple[bytes, bytes]
 
 
 class Item(msgspec.Struct):
-    """A value, its version, and when we last heard that we should hold it."""
+    """A stored value, its version, and when it was last stored or offered to us."""
 
     value: bytes
     version: int
@@ -146,7 +145,7 @@ class Item(msgspec.Struct):
 
 
 class Storage:
-    """What one position holds; when it is full, more is refused."""
+    """The values stored at one position; new keys are refused when it is full."""
 
     def __init__(self, ring: Ring, config: ChordConfig) -> None:
         self.ring, self.config = ring, config
@@ -154,14 +153,14 @@ class Storage:
 
     @property
     def is_full(self) -> bool:
-        """Whether no further key can be kept."""
+        """Whether the storage holds `max_keys` keys."""
         return len(self.items) >= self.config.max_keys
 
     def put(self, key: int, value: bytes, now: float) -> int | None:
-        """Keep what is put at us, its owner; return its version, None if full."""
+        """Store a value as its owner; return its version, or None if full."""
         held = self.items.get(key)
         if held is not None and held.value == value:
-            return held.version  # a request that came twice is one put
+            return held.version  # a duplicate request counts as one put
         if held is None and self.is_full:
             return None
         version = 1 if held is None else min(held.version + 1, MAX_VERSION)
@@ -169,7 +168,7 @@ class Storage:
         return version
 
     def take(self, key: int, value: bytes, version: int, now: float) -> bool:
-        """Keep a copy unless we hold a newer one; tell whether it is held now."""
+        """Store a replica unless ours is newer; return False if storage is full."""
         held = self.items.get(key)
         if held is None and self.is_full:
             return False
@@ -180,7 +179,7 @@ class Storage:
     def on_store(
         self, head: Head, request: m.Store, owns: Callable[[int], bool], now: float
     ) -> m.Reply:
-        """Answer a request to keep a value, as its owner or as a copy."""
+        """Handle a `Store`, as the key's owner or as a replica."""
         key = self.ring.unpack(request.key)
         if request.version:
             taken = self.take(key, request.value, request.version, now)
@@ -191,14 +190,14 @@ class Storage:
         return m.Refused(*head, m.FULL) if version is None else m.Done(*head, version)
 
     def on_fetch(self, head: Head, request: m.Fetch) -> m.Reply:
-        """Answer with the value under a key, if there is one."""
+        """Reply with the value stored under a key, if any."""
         held = self.items.get(self.ring.unpack(request.key))
         if held is None:
             return m.Held(*head, None)
         return m.Held(*head, held.value, held.version)
 
     def on_offer(self, head: Head, request: m.Offer, now: float) -> m.Reply:
-        """Answer which of the keys offered we lack, or hold in an older version."""
+        """Reply with the offered keys that we lack or hold in an older version."""
         missing = []
         for raw, version in request.held:
             held = self.items.get(self.ring.unpack(raw))
@@ -209,30 +208,30 @@ class Storage:
         return m.Missing(*head, tuple(missing))
 
 
-# Replication: whoever follows the owner takes over when it dies, so that is where the
-# copies belong: nothing has to move at a failure. Three rules do it all. An owner
-# offers its keys to the next nodes, which ask for what they lack. A position whose
-# predecessor is new offers it what belongs there now. A copy its owner has not asked
-# about for long goes to the owner, and here it goes if we are not among the next.
+# Replication: an owner's successors take over when it fails, so replicas are kept there
+# and no data has to move. There are three rules. An owner offers its keys to its
+# successors, which request those they lack. A position offers a new predecessor the
+# keys that it now owns. A replica that has not been offered for a long time is sent to
+# its owner, and deleted here unless we are one of the replica holders.
 
 Call = Callable[[], None]
 Job = Callable[[Call], None]
 
 FORGOTTEN = 3
-"""Rounds after which a copy that its owner did not offer again is looked after."""
+"""Rounds without an offer from its owner after which a replica counts as stale."""
 
 
 class Replication:
-    """The copies of one position's keys."""
+    """Replica maintenance for the keys of one position."""
 
     def __init__(self, position: Position) -> None:
         self.position, self.storage = position, position.storage
-        self._jobs: deque[Job] = deque()  # one at a time, so that a round is no burst
+        self._jobs: deque[Job] = deque()  # run one at a time to avoid bursts
         self.offers = Offers(position)
         self._busy = False
 
     def round(self, on_end: Call) -> None:
-        """Offer our keys to those who should hold copies; mind what was forgotten."""
+        """Offer our keys to the replica holders, and return stale replicas."""
         position, items = self.position, self.storage.items
         old_s = position.ctx.now() - FORGOTTEN * position.config.replicate_s
         ours = [key for key in items if position.owns(key)]
@@ -248,7 +247,7 @@ class Replication:
         self._do(partial(_tell, on_end))
 
     def on_predecessor(self, before: Contact | None, new: Contact) -> None:
-        """Give a new predecessor the keys that are its own from now on."""
+        """Transfer to a new predecessor the keys that it now owns."""
         ring, me = self.position.ring, self.position.me.id
         start = me if before is None else before.id
         keys = [key for key in self.storage.items if ring.within(key, start, new.id)]
@@ -256,7 +255,7 @@ class Replication:
             self._do(partial(self._offer_job, new, keys))
 
     def hand_over(self, on_end: Callable[[int], None]) -> None:
-        """Give all we own to our successor, for we go; ends with how many it has."""
+        """Transfer our keys to the successor before leaving; report their number."""
         position = self.position
         keys = [key for key in self.storage.items if position.owns(key)]
         if not position.successors:
@@ -267,7 +266,7 @@ class Replication:
         )
 
     def _mind(self, key: int, go_on: Call) -> None:
-        """Bring a copy home; keep it only if we belong to those who hold copies."""
+        """Offer a stale replica to its owner; keep it only if we should hold one."""
         position = self.position
 
         def found(end: Found) -> None:
@@ -312,13 +311,13 @@ def _tell(on_end: Call, go_on: Call) -> None:
     go_on()
 
 
-# Offering: copies travel by key and version first, by value where they are missing.
+# Offers: keys and versions are sent first, and values only where they are missing.
 
 
 def copy_holders(
     owner: Contact, followers: Iterable[Contact], replicas: int
 ) -> list[Contact]:
-    """Return who holds the copies: the next nodes, each address once."""
+    """Return the replica holders: the owner's next successors, one per address."""
     at = {owner.address: owner}
     for one in followers:
         at.setdefault(one.address, one)
@@ -326,7 +325,7 @@ def copy_holders(
 
 
 class Offers:
-    """Brings values of one position to others."""
+    """Sends the values of one position to peers that lack them."""
 
     def __init__(self, position: Position) -> None:
         self.position, self.storage = position, position.storage
@@ -334,7 +333,7 @@ class Offers:
     def offer(
         self, to: Contact, keys: Sequence[int], on_end: Callable[[bool], None]
     ) -> None:
-        """Offer values to a peer, store what it lacks there; tell if it has all."""
+        """Offer keys to a peer and send those it lacks; `on_end` gets the success."""
         ring, items, left = self.position.ring, self.storage.items, keys[MAX_OFFERED:]
         held = {
             ring.pack(key): items[key].version

@@ -1,9 +1,10 @@
-"""A node with named counters, sets and registers, kept alike by gossip.
+"""A node with named counters, sets and registers, replicated by gossip.
 
-What it shows: CRDTs ask nothing of the network but that each change arrives some day.
-Every change returns at once, in a partition too. Deltas are entries of an ordinary
-anti-entropy node; a later delta overwrites the one that it includes, so a counter takes
-one entry for each writer however often it changes.
+What it shows: CRDTs require only eventual delivery. Every update returns immediately,
+even during a partition. Deltas are entries of an ordinary anti-entropy node; a later
+delta overwrites the one it subsumes, so a counter needs one entry per writer however
+often it changes.
+
 Source: P. Almeida et al., "Delta State Replicated Data Types", JPDC 2018.
 Read first: ``types.py``, ``anti_entropy/node.py``.
 """
@@ -33,7 +34,7 @@ from p2pkit.protocols.dynamo.merkle import digest
 from p2pkit.protocols.storage.members import require_bytes, require_type
 
 MAX_NAME_BYTES, MAX_VALUE_BYTES = 64, 256
-"""With these a delta fits an entry of anti-entropy."""
+"""Limits that let a delta fit in one anti-entropy entry."""
 
 T = TypeVar("T")
 Delta = t.Totals | t.Tag | t.Assignment
@@ -42,21 +43,21 @@ decode = msgpack.Decoder(tuple[bytes, Delta]).decode
 
 
 class Crdt(Protocol):
-    """One replica of all counters, sets and registers; each type has its own names."""
+    """One replica of all counters, sets and registers, with a namespace per type."""
 
     codec = MsgpackCodec(*AntiEntropy.codec.types, GetSums, Sums)
     Config = AntiEntropyConfig
 
     def __init__(self, ctx: Context, config: AntiEntropyConfig) -> None:
         super().__init__(ctx, config)
-        # Each entry has one writer, whose count orders its versions without a clock.
+        # Each entry has one writer, whose counter orders its versions without a clock.
         self.gossip = AntiEntropy(ctx, structs.replace(config, merge="versions"))
         self.writer = digest(self.gossip.store.writer + ctx.rng.randbytes(8))[:8]
         self.objects: dict[tuple[type, bytes], Any] = {}
         self._sync = Sync(self.gossip)
 
     def increment(self, name: bytes, by: int = 1) -> None:
-        """Add to a counter, or take from it with a negative number."""
+        """Increment a counter; a negative amount decrements it."""
         if type(by) is not int:
             reason = f"a counter changes by a whole number, not by {brief(by)}"
             raise LocalProtocolError(reason)
@@ -67,12 +68,12 @@ class Crdt(Protocol):
         return self._find(t.PNCounter, name).value()
 
     def add(self, name: bytes, element: bytes) -> None:
-        """Put an element into a set; this wins over a concurrent remove."""
+        """Add an element to a set; an add wins over a concurrent remove."""
         element = require_bytes("an element", element, MAX_VALUE_BYTES)
         self._change(name, self._find(t.ORSet, name).add(self.writer, element))
 
     def remove(self, name: bytes, element: bytes) -> None:
-        """Take an element out of a set, if this node has it there."""
+        """Remove an element from a set, if this replica has observed it."""
         element = require_bytes("an element", element, MAX_VALUE_BYTES)
         for delta in self._find(t.ORSet, name).remove(element):
             self._change(name, delta)
@@ -96,12 +97,12 @@ class Crdt(Protocol):
         return self._sync.wait()
 
     def merge(self, entries: Sequence[tuple[bytes, Version]]) -> None:
-        """Take the entries of another replica's store, such as those of a backup."""
+        """Merge the entries of another replica's store, such as a backup."""
         entries = require_type(entries, list[tuple[bytes, Version]], "list of entries")
         self.receive(self.ctx.me.address, Versions(tuple(entries)))
 
     def _change(self, name: bytes, delta: Delta) -> None:
-        """Apply a delta of our own, and leave it for gossip to spread."""
+        """Apply a local delta and store it for gossip to spread."""
         name = require_bytes("a name", name, MAX_NAME_BYTES)
         try:
             decode(entry := msgpack.encode((name, delta)))
@@ -115,7 +116,7 @@ class Crdt(Protocol):
         self._apply([key])
 
     def receive(self, sender: Address, message: Any) -> None:
-        """Let anti-entropy handle a message, and merge the deltas that it brought."""
+        """Pass a message to anti-entropy, and merge the deltas that it carries."""
         self._sync.receive(sender, message)
         versions = message.versions if isinstance(message, Versions) else ()
         try:
@@ -125,7 +126,7 @@ class Crdt(Protocol):
             raise RemoteProtocolError("not a delta") from None
         try:
             self.gossip.receive(sender, message)
-        finally:  # a store that became full has taken some of them
+        finally:  # a store that filled up may have accepted some of them
             self._apply(key for key, _ in versions)
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
@@ -146,11 +147,11 @@ class Crdt(Protocol):
         return found
 
     def save(self) -> bytes:
-        """Keep all deltas."""
+        """Return all deltas, for a restart."""
         return self.gossip.save()
 
     def restore(self, saved: bytes) -> None:
-        """Load what `save` returned. We stay a new writer: the disk may be old."""
+        """Load the state from `save`, but keep the new writer id: it may be stale."""
         self.gossip.restore(saved)
         self._apply(self.gossip.store.standing)
 

@@ -1,6 +1,6 @@
-"""Waiting for gossip: anti-entropy is as silent when peers agree as when they are dead.
+"""Waiting for convergence, by comparing checksums with peers.
 
-A node that lives for one call has to know which it is, and so asks for their sums.
+Anti-entropy is silent whether peers agree or are down; a short-lived node must know.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ class Sums(Message, frozen=True):
 
 
 class Sync:
-    """Asks a peer each round, while somebody waits."""
+    """Requests a peer's checksums each round while a `sync` call is pending."""
 
     def __init__(self, gossip: AntiEntropy) -> None:
         self.gossip, self.ctx = gossip, gossip.ctx

@@ -1,7 +1,7 @@
 """Conflict-free replicated data types: a counter, a set and a register.
 
-What it shows: if merging takes a maximum, then order, repeats and delays do not matter,
-and replicas that have received the same changes are equal. The art is to write a type
+What it shows: if merge is a maximum, then order, duplicates and delays do not matter,
+and replicas that have received the same changes are equal. The key is to express a type
 as numbers that only grow. A change is a *delta*: the small part of the state that grew.
 It takes effect when it is merged, at its own replica as at any other.
 Source: M. Shapiro et al., "Conflict-free Replicated Data Types", SSS 2011; P. Almeida
@@ -26,7 +26,7 @@ Count = Annotated[int, Meta(ge=0, le=2**62)]
 
 
 class Totals(Struct, frozen=True, array_like=True, tag=True):
-    """All that one writer has ever added to a counter, and taken from it."""
+    """The totals of one writer's increments and decrements of a counter."""
 
     writer: bytes
     up: Count
@@ -34,7 +34,7 @@ class Totals(Struct, frozen=True, array_like=True, tag=True):
 
 
 class PNCounter:
-    """A number that goes up and down: two totals for each writer, which only grow."""
+    """A PN-counter: two grow-only totals per writer, increments and decrements."""
 
     def __init__(self) -> None:
         self.totals: dict[bytes, tuple[int, int]] = {}
@@ -61,7 +61,7 @@ class Tag(Struct, frozen=True, array_like=True, tag=True):
 
 
 class ORSet:
-    """An observed-remove set: a remove undoes the adds that it has seen, no others."""
+    """An observed-remove set: a remove cancels only the adds that it has observed."""
 
     def __init__(self) -> None:
         self.tags: dict[bytes, dict[bytes, tuple[int, bool]]] = {}
@@ -88,7 +88,7 @@ class ORSet:
 
 
 class Assignment(Struct, frozen=True, array_like=True, tag=True, order=True):
-    """A value, ordered by its time; of two at one time, by their writers."""
+    """A register write, ordered by timestamp, with ties broken by writer id."""
 
     time_us: Count
     writer: bytes
@@ -96,7 +96,7 @@ class Assignment(Struct, frozen=True, array_like=True, tag=True, order=True):
 
 
 class LWWRegister:
-    """One value, of which the last writer wins: it converges, and it drops writes."""
+    """A last-writer-wins register: it converges by discarding concurrent writes."""
 
     def __init__(self) -> None:
         self.last = Assignment(0, b"", b"")
@@ -105,7 +105,7 @@ class LWWRegister:
         return self.last.value if self.last.time_us else None
 
     def write(self, writer: bytes, value: bytes, time_us: int) -> Assignment:
-        # Later than what it replaces, even if this writer's clock is behind.
+        # Order it after the value it replaces, even if this writer's clock is behind.
         return Assignment(max(time_us, self.last.time_us + 1), writer, value)
 
     def merge(self, delta: Assignment) -> None:

@@ -1,10 +1,11 @@
-"""The coordinator: whichever node a client asks carries out its get or put.
+"""The coordinator: the node that receives a client's get or put executes it.
 
-What it shows: a get merges what R replicas hold, and repairs those that are behind. A
-write that is still under way may be seen by one get and missed by the next. If a get
+What it shows: a get merges the versions of R replicas and repairs stale ones (read
+repair). A write in progress may be seen by one get and missed by the next. If a get
 waits for its repair, that cannot happen, and the key is a linearizable register.
-Source: G. DeCandia et al., "Dynamo", SOSP 2007, sections 4.5 and 5; H. Attiya,
-A. Bar-Noy, D. Dolev, "Sharing Memory Robustly in Message-Passing Systems", JACM 1995.
+
+Source: G. DeCandia et al., "Dynamo", SOSP 2007, sections 4.5 and 5; H. Attiya, A.
+Bar-Noy, D. Dolev, "Sharing Memory Robustly in Message-Passing Systems", JACM 1995.
 Read next: ``replica.py``.
 """
 
@@ -22,14 +23,14 @@ from p2pkit.protocols.storage.tasks import Task
 
 
 class Coordinator:
-    """Gets and puts; it keeps nothing between them."""
+    """Executes gets and puts; it keeps no state between them."""
 
     def __init__(self, members: Members, config: m.DynamoConfig) -> None:
         self.members, self.config = members, config
         self.quorum = partial(Quorum, members, config)
 
     def get(self, key: bytes) -> Task[Siblings]:
-        """Return what R replicas know together."""
+        """Read from R replicas and return their merged versions."""
         read = yield from self.read(key, self.config.r)
         found = self.merged(read)
         if self.config.read_repair == "background":
@@ -41,7 +42,7 @@ class Coordinator:
         return found
 
     def put(self, key: bytes, value: bytes | None, context: Clock | None) -> Task[None]:
-        """Make a version that replaces those of `context`, and write it to W."""
+        """Write a version that supersedes those in `context` to W replicas."""
         config, time_us = self.config, max(0, round(self.members.ctx.now() * 1e6))
         has_clocks = config.merge == "siblings"
         read = None
@@ -60,7 +61,7 @@ class Coordinator:
     def stamp(
         self, read: Quorum, value: bytes | None, context: Clock, time_us: int
     ) -> Task[Siblings]:
-        """Let the replica that answered first count the write: clocks stay short."""
+        """Have the first replica that replied assign the dot, to keep clocks short."""
         if not m.fits((value, context)):
             reason = (
                 f"the clock of {brief(read.key)} has too many writers: use a new key"
@@ -96,7 +97,7 @@ class Coordinator:
         return reduce(MERGES[self.config.merge], states, Siblings())
 
     def repair(self, read: Quorum) -> None:
-        """Send what all replies add up to, late ones too, to homes that lack it."""
+        """Send the merge of all replies, even late ones, to stale home replicas."""
         found = self.merged(read)
         for peer, reply in read.replies.items():
             if peer in read.homes and reply.siblings != found and m.fits(found):

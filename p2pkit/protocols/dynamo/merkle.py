@@ -1,6 +1,6 @@
 """Anti-entropy with Merkle trees: find the few keys that differ among very many.
 
-What it shows: each branch has a hash of all below it. Two replicas that agree learn so
+What it shows: each branch holds a hash of its subtree. Two equal replicas detect that
 from the root alone; otherwise they descend only where hashes differ. It is the idea of
 ``anti_entropy/store.py`` with three levels of buckets instead of one.
 Source: R. Merkle, "A Digital Signature Based on a Conventional Encryption Function",
@@ -26,7 +26,7 @@ DEPTH = 3
 """Levels of 16 branches each: 4,096 buckets."""
 
 MAX_BRANCHES = 200
-"""In one reply: twice what a bucket of the fullest node holds on average."""
+"""Maximum branches per reply: twice the average bucket size of a full node."""
 
 
 def digest(data: bytes) -> bytes:
@@ -34,14 +34,14 @@ def digest(data: bytes) -> bytes:
 
 
 class MerkleTree:
-    """Hashes by path: up to three hex digits of a key's hash, then the key itself."""
+    """A hash tree; a path is up to three hex digits of a key's hash, then the key."""
 
     def __init__(self) -> None:
         self.children: dict[bytes, set[bytes]] = {}
         self.hashes: dict[bytes, bytes] = {}
 
     def enter(self, key: bytes, hashed: bytes) -> None:
-        """Enter a key's hash; those above it are computed again when asked for."""
+        """Set a key's leaf hash; its ancestors are recomputed lazily."""
         path = digest(key).hex()[:DEPTH].encode() + b"/" + key
         self.hashes[path] = hashed
         for depth in range(DEPTH, -1, -1):
@@ -78,7 +78,7 @@ def pull(
         compare = partial(Compare, asker=members.me, path=path, hash=tree.hash(path))
         if reply := (yield members.ask(peer, compare, Branches)):
             differing = [at for at, one in reply.hashes.items() if one != tree.hash(at)]
-            at_once = 1 if depth else len(differing)  # the 16 subtrees side by side
+            at_once = 1 if depth else len(differing)  # the 16 subtrees in parallel
             yield pooled((descend(at, depth + 1) for at in differing), at_once)
 
     return descend(b"", 0)

@@ -1,4 +1,4 @@
-"""What Dynamo nodes say, what a get returns, and what can be set."""
+"""Dynamo's messages, the result of a get, and the settings."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from p2pkit.protocols.storage.members import MemberConfig, Peer, Reply, Request
 MAX_KEY_BYTES = 256
 MAX_VALUE_BYTES = 8192
 MAX_STATE_BYTES = 64_000
-"""All siblings of a key and their clock travel in one datagram."""
+"""Maximum size of a key's siblings and clock, which must fit one datagram."""
 
 Key = Annotated[bytes, Meta(max_length=MAX_KEY_BYTES)]
 Path = Annotated[bytes, Meta(max_length=len("abc/") + MAX_KEY_BYTES)]
@@ -28,7 +28,7 @@ class Read(Request, frozen=True):
 
 
 class Stamp(Request, frozen=True):
-    """Give this write its dot, once however often `nonce` comes, and keep it."""
+    """A request to assign a write its dot and store it; `nonce` detects duplicates."""
 
     key: Key
     value: bytes | None
@@ -38,13 +38,13 @@ class Stamp(Request, frozen=True):
 
 
 class State(Reply, frozen=True):
-    """What I hold under the key."""
+    """The siblings that a replica holds for a key."""
 
     siblings: Siblings
 
 
 class Write(Request, frozen=True):
-    """Merge this in. If you are not `home`, that is a hint: pass it on when you can."""
+    """A request to merge siblings; a receiver other than `home` keeps it as a hint."""
 
     key: Key
     siblings: Siblings
@@ -60,7 +60,7 @@ class Full(Reply, frozen=True):
 
 
 class Compare(Request, frozen=True):
-    """My hash of a branch, in the tree of the keys that you and I share."""
+    """The sender's hash of a branch in the Merkle tree of the keys both nodes hold."""
 
     asker: Peer
     path: Path
@@ -68,20 +68,20 @@ class Compare(Request, frozen=True):
 
 
 class Branches(Reply, frozen=True):
-    """My hashes one level further down; none if we agree."""
+    """The hashes of a branch's children; empty if the compared hashes match."""
 
     hashes: dict[Path, bytes]
 
 
 class Reading(Struct, frozen=True):
-    """What a get found.
+    """The result of a get.
 
     Attributes
     ----------
     values : tuple of bytes
-        None, one, or several siblings, oldest first.
+        Zero, one, or several siblings, oldest first.
     context : tuple
-        Their vector clock. A put that is given it replaces these values and no others.
+        Their vector clock. A put with this context replaces exactly these values.
     """
 
     values: tuple[bytes, ...]
@@ -105,14 +105,14 @@ class DynamoConfig(MemberConfig, frozen=True, kw_only=True):
         A read updates stale replicas after it has returned; or does not return before
         w replicas have what it found; or leaves them alone.
     handoff : bool
-        A write for a silent replica goes to a stand-in, which passes it on later.
+        Hinted handoff: a fallback node keeps a write for an unresponsive replica.
     sloppy : bool
-        Stand-ins count toward r and w, as in the paper. The store then answers on
-        both sides of a partition, and r + w > n promises nothing.
+        Fallbacks count toward r and w, as in the paper. The store then answers on
+        both sides of a partition, and r + w > n guarantees nothing.
     sync_rounds : int
         Rounds between two comparisons of Merkle trees; 0 for none.
     max_keys : int
-        Keys that a node holds at most, deleted ones too.
+        Maximum keys per node, including deleted ones.
     """
 
     n: int = 3

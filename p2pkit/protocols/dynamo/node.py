@@ -1,9 +1,9 @@
 """A Dynamo node: the coordinator for its clients, and a replica for its peers.
 
-What it shows: no node is in charge. Any of them takes any request, and three
+What it shows: there is no leader. Any node accepts any request, and three
 mechanisms bring replicas up to date: read repair, hinted handoff and anti-entropy.
 Source: G. DeCandia et al., "Dynamo: Amazon's Highly Available Key-value Store",
-SOSP 2007. Simplified: deleted keys are remembered for ever, and clocks are not pruned.
+SOSP 2007. Simplified: deleted keys are remembered forever, and clocks are not pruned.
 Read next: ``versions.py``.
 """
 
@@ -24,7 +24,7 @@ from p2pkit.protocols.storage import members
 from p2pkit.protocols.storage.tasks import Task, pooled, start
 
 HANDOFFS = 16
-"""Keys that are handed off at a time."""
+"""Maximum number of keys handed off concurrently."""
 
 Saved = tuple[members.Table, dict[bytes, Siblings], list[str]]
 
@@ -56,7 +56,7 @@ class Dynamo(members.Member):
         return self._begin("get", task())
 
     def read(self, key: bytes) -> Operation[bytes | None]:
-        """Read a key as a register: its latest sibling alone, or None."""
+        """Read a key as a register: return only its latest sibling, or None."""
 
         def task() -> Task[bytes | None]:
             found = yield from self.coordinator.get(_key(key))
@@ -65,7 +65,7 @@ class Dynamo(members.Member):
         return self._begin("read", task())
 
     def put(self, key: bytes, value: bytes, context: Any = None) -> Operation[None]:
-        """Replace the values that came with `context`; without one, all found now."""
+        """Write a value that supersedes those in `context`, by default all found."""
         value = members.require_bytes("a value", value, m.MAX_VALUE_BYTES)
         return self._begin(
             "put", self.coordinator.put(_key(key), value, _clock(context))
@@ -79,7 +79,7 @@ class Dynamo(members.Member):
     def merge(self, key: bytes, state: Siblings) -> Operation[None]:
         """Write versions that exist already, such as those of a backup."""
         state = members.require_type(state, Siblings, "state of a key")
-        dots = tuple(one.dot for one in state.versions)  # last writers keep no clock
+        dots = tuple(one.dot for one in state.versions)  # last-writer has no clock
         state = Siblings(state.versions, join(state.clock, dots))
         if not m.fits(state):
             reason = f"the siblings of a key have at most {m.MAX_STATE_BYTES:,} bytes"
@@ -111,7 +111,7 @@ class Dynamo(members.Member):
         peers = [one for one in self.members.up if one != self.members.me]
         if peers and every and self.members.round % every == 0 and self._sync.done:
             self._syncs += 1
-            peer = peers[(self.ctx.me.id + self._syncs) % len(peers)]  # each in turn
+            peer = peers[(self.ctx.me.id + self._syncs) % len(peers)]  # round-robin
             self._sync = start(
                 pull(self.members, peer, replica.trees[peer], replica.take)
             )
@@ -126,7 +126,7 @@ class Dynamo(members.Member):
         }
 
     def save(self) -> bytes:
-        """Keep the members, the keys, and which writes were counted."""
+        """Return the members, the data and the nonces of stamped writes."""
         replica = self.replica
         return msgpack.encode((self.members.saved(), replica.data, [*replica.stamped]))
 

@@ -1,8 +1,9 @@
-"""Quorums: ask all N replicas of a key, and go on when R, or W, have answered.
+"""Quorums: send a request to all N replicas of a key, and wait for R or W replies.
 
-What it shows: if R + W > N, every read meets a replica that took the last write. That
-holds only while both ask the same N *homes*. A sloppy quorum also counts *stand-ins*,
-the next nodes on the ring: it answers more often, and the two sets need not meet.
+What it shows: if R + W > N, every read overlaps the last write, as long as both use the
+same N *home* replicas. A sloppy quorum also counts *fallback* nodes, further down the
+preference list: it is more available, but reads and writes need not overlap.
+
 Source: D. Gifford, "Weighted Voting for Replicated Data", SOSP 1979; G. DeCandia et
 al., "Dynamo", SOSP 2007, sections 4.5 and 4.6.
 Read next: ``coordinator.py``.
@@ -22,8 +23,8 @@ from p2pkit.protocols.storage.members import Members, Reply, Request
 class Quorum:
     """One request to the replicas of a key.
 
-    `request` makes it of a home and a transaction id. `reached` ends when `needed`
-    replies of the `expected` type are in, `ended` when nobody is waited for any more.
+    `request` builds it from a home replica and a transaction id. `reached` resolves
+    after `needed` replies of the `expected` type, `ended` when none is outstanding.
     """
 
     def __init__(
@@ -41,10 +42,10 @@ class Quorum:
         has_stand_ins = config.sloppy or (config.handoff and expected is Written)
         others = members.walk(key) if has_stand_ins else ()
         self.stand_ins = (one for one in others if one not in self.homes)
-        self.replies: dict[Address, Any] = {}  # those that count, in order of arrival
+        self.replies: dict[Address, Any] = {}  # valid replies, in order of arrival
         self.reached: Operation[None] = Operation("quorum")
         self.ended: Operation[None] = Operation("quorum")
-        self.waiting = 1  # for this loop: our own reply comes at once
+        self.waiting = 1  # held during the loop: our own reply arrives synchronously
         for home in self.homes:
             self._ask(home, home)
         self._count()
@@ -55,7 +56,7 @@ class Quorum:
         request, on_slow = partial(self.request, home), replace if is_up else None
         asked = self.members.ask(peer, request, self.expected, on_slow)
         asked.then(partial(self._on_reply, peer))
-        if not is_up:  # it was asked all the same, for it may be back
+        if not is_up:  # it was queried anyway, since it may have recovered
             replace()
 
     def _ask_stand_in(self, home: Address) -> None:

@@ -1,10 +1,11 @@
-"""A replica: what one node holds, for itself and in the place of others.
+"""A replica: the keys that a node stores for itself and on behalf of others.
 
-What it shows: hinted handoff. A stand-in keeps a write with a *hint* that names its
-home, delivers it when the home is up again, and then forgets it. Keys move to a node
-that has joined the ring in the same way.
+What it shows: hinted handoff. A fallback node stores a write with a *hint* that names
+the intended replica, delivers it when that node recovers, and then deletes it. Keys
+move to a newly joined node in the same way.
+
 Source: G. DeCandia et al., "Dynamo", SOSP 2007, sections 4.6 and 4.9.
-Read next: ``merkle.py``, for when the stand-in dies too.
+Read next: ``merkle.py``, for when the fallback node fails too.
 """
 
 from __future__ import annotations
@@ -23,25 +24,25 @@ from p2pkit.protocols.storage.members import Members
 from p2pkit.protocols.storage.tasks import Task
 
 REMEMBERED = 16_384
-"""Writes whose requests are recognized if they come again."""
+"""Maximum write nonces remembered for detecting duplicate requests."""
 
 
 def fresh_name(ctx: Context) -> str:
-    """Return a name that no node has used, nor this one before it lost its disk."""
+    """Return a writer name that is unique across nodes and across disk losses."""
     unique = digest(b"%r%b" % (ctx.now(), ctx.rng.randbytes(8)))
     return f"{short(ctx.me.id)}/{unique[:6].hex()}"
 
 
 class Replica:
-    """The keys of one node."""
+    """The local store of one node: its keys, hints and Merkle trees."""
 
     def __init__(self, members: Members, config: m.DynamoConfig) -> None:
         self.members, self.config, self.ring = members, config, members.ring
         self.merge = MERGES[config.merge]
         self.data: dict[bytes, Siblings] = {}
-        self.hints: dict[bytes, set[Address]] = {}  # the homes that we owe a key
-        self.trees = defaultdict[Address, MerkleTree](MerkleTree)  # of keys in common
-        # Who forgets a key forgets how far it had counted, and needs a new name for it.
+        self.hints: dict[bytes, set[Address]] = {}  # intended replicas, by key
+        self.trees = defaultdict[Address, MerkleTree](MerkleTree)  # of shared keys
+        # Deleting a key also loses its counter, so each key gets its own writer name.
         self.names = defaultdict[bytes, str](partial(fresh_name, members.ctx))
         self.stamped = Recent[str, None](REMEMBERED)
 
@@ -49,7 +50,7 @@ class Replica:
         return self.data.get(key, Siblings())
 
     def take(self, key: bytes, state: Siblings, home: Address | None = None) -> bool:
-        """Merge in what was meant for `home`; return whether there was room."""
+        """Merge a state intended for `home`; return False if it does not fit."""
         merged = self.merge(self.get(key), state)
         if not self._has_room(key) or not m.fits(merged):
             return False
@@ -59,7 +60,7 @@ class Replica:
         return True
 
     def stamp(self, write: m.Stamp) -> bool:
-        """Count a new write and keep it; return whether it is here."""
+        """Assign a new write its dot and store it; return whether it is stored."""
         key = write.key
         if write.nonce not in self.stamped and self._has_room(key):
             old, name = self.get(key), self.names[key]
@@ -72,12 +73,12 @@ class Replica:
         return write.nonce in self.stamped and key in self.data
 
     def deliverable(self) -> list[bytes]:
-        """Return the keys that we owe to a home that is up."""
+        """Return the hinted keys for which an intended replica is up."""
         up = set(self.members.up)
         return [key for key, homes in self.hints.items() if not up.isdisjoint(homes)]
 
     def hand_off(self, key: bytes) -> Task[None]:
-        """Deliver a key to the homes that are up; forget it when all have it."""
+        """Deliver a hinted key to its live replicas; delete it once all have it."""
         for home in sorted(self.hints.get(key, set()) & self.members.up.keys()):
             state = self.data[key]
             write = partial(m.Write, key=key, siblings=state, home=home)
@@ -90,7 +91,7 @@ class Replica:
                     return
 
     def follow_ring(self) -> None:
-        """If members have joined or were retired, work out anew whose each key is."""
+        """Rebuild the trees and hints if the ring's membership has changed."""
         if self.ring is not self.members.ring:
             self.ring = self.members.ring
             self.trees.clear()
@@ -99,7 +100,7 @@ class Replica:
                 self.keep(key, state)
 
     def keep(self, key: bytes, state: Siblings, hint: Address | None = None) -> None:
-        """Store a key: one of ours enters the trees, any other the hints."""
+        """Store a key; add it to the Merkle trees if it is ours, else to the hints."""
         self.data[key] = state
         homes, me = self.members.owners(key, self.config.n), self.members.me
         if me in homes:
