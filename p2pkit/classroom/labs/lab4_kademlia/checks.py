@@ -1,4 +1,4 @@
-"""The checks of lab 4: buckets, lookups, whole overlays, and questions."""
+"""Checks of lab 4: k-buckets, lookups, whole overlays, and questions."""
 
 from __future__ import annotations
 
@@ -52,20 +52,20 @@ from p2pkit.harness import (
 TABLE = ("Table", "distance", "bucket_number")
 FINDER = ("Lookup", "Finder", *TABLE)
 KADEMLIA = ("Kademlia", *FINDER)
-"""What a class is made of: a mistake in one of these can show in it."""
+"""The names that each class depends on: a bug in any of them can fail its checks."""
 
-# Checks 1.1, 2.1 and 2.2: distance, buckets, and who is closest.
+# Checks 1.1, 2.1 and 2.2: XOR distance, k-buckets, and the closest contacts.
 
 PAIRS = 200
 
 BUCKET = 20
-"""The bucket that is filled; it holds a million ids."""
+"""Index of the bucket that the checks fill; its range spans a million ids."""
 
 
 class Stand:
-    """One node under examination, and strangers that the check plays.
+    """A test harness: one node under test, with simulated peers.
 
-    `node`: what `Subject.protocol` returned. `case`: decides ids and settings.
+    `node` is the result of `Subject.protocol`; `case` determines ids and settings.
     """
 
     def __init__(self, node: type[Any], case: Case) -> None:
@@ -76,7 +76,7 @@ class Stand:
         self.met: dict[int, Contact] = {}
 
     def stranger(self, bucket: int) -> Contact:
-        """Return somebody new whose id belongs into a bucket."""
+        """Return a new contact whose id falls into the given bucket."""
         far = 1 << bucket
         distance = far
         while self.id ^ distance in self.met:
@@ -92,7 +92,7 @@ class Stand:
         return [each for each in said if each.message != Pong(1, self.me)]
 
     def pong(self, said: list[Said], one: Contact) -> list[Said]:
-        """Answer a ping for somebody."""
+        """Answer the node's last ping on behalf of a contact."""
         pings = [each.message for each in said if isinstance(each.message, Ping)]
         tag = pings[-1].tag if pings else 0
         return self.node.hear(one.address, Pong(tag, one))
@@ -166,7 +166,7 @@ def keeps(subject: Subject, case: Case) -> Verdict:
 
 
 def _full(stand: Stand, k: int, order: list[int]) -> list[Finding]:
-    """Judge what happens when somebody comes to a full bucket."""
+    """Check how a full bucket handles a new contact."""
     oldest = stand.met[order[0]]
     said = stand.greet(stand.stranger(BUCKET))
     pinged = [one.to for one in said if isinstance(one.message, Ping)]
@@ -201,7 +201,7 @@ def _full(stand: Stand, k: int, order: list[int]) -> list[Finding]:
 
 
 def _crowded(stand: Stand, k: int) -> Finding:
-    """Judge what several newcomers at once do to a full bucket."""
+    """Check that several simultaneous new contacts do not overfill a bucket."""
     for _ in range(3):
         stand.greet(stand.stranger(BUCKET))
     stand.node.wait(5.0)
@@ -264,7 +264,7 @@ def names_closest(subject: Subject, case: Case) -> Verdict:
 
 
 def _misnamed(stand: Stand, asker: Contact, k: int) -> tuple[list[str], int]:
-    """Return the wrong answers, as sentences, and how many questions were asked."""
+    """Return descriptions of the wrong replies, and the number of requests sent."""
     held = [one for number in range(BITS) for one in stand.bucket(number)]
     targets = [stand.rng.getrandbits(BITS) for _ in range(20)]
     targets += [stand.id, stand.id ^ (1 << 31), *held[:1]]
@@ -278,23 +278,23 @@ def _misnamed(stand: Stand, asker: Contact, k: int) -> tuple[list[str], int]:
 
 
 def _named(said: list[Said]) -> list[int]:
-    """Return the ids that an answer names, if it is one answer and no more."""
+    """Return the ids in a `Nodes` reply, or none unless it is the only message."""
     if len(said) != 1 or not isinstance(said[0].message, Nodes):
         return []
     return [one.id for one in said[0].message.contacts]
 
 
-# Checks 3.1 and 4.1: a lookup and the values, among nodes that the check plays.
+# Checks 3.1 and 4.1: one node's lookups and values, among simulated peers.
 
 POPULATION = 60
 DATA = b"a card"
 
 
 class World:
-    """A node under examination, and a whole overlay that the check plays.
+    """A node under test, in an overlay that the check simulates.
 
-    `node`: what `Subject.protocol` returned. `case`: decides ids and settings.
-    `silent`: how many of those closest to the target do not answer.
+    `node` is the result of `Subject.protocol`; `case` determines ids and settings. The
+    `silent` peers closest to the target do not respond.
     """
 
     def __init__(self, node: type[Any], case: Case, silent: int = 0) -> None:
@@ -305,7 +305,7 @@ class World:
         self.by_address = {one.address: one for one in self.all}
         self.closest = sorted(self.all, key=lambda one: one.id ^ self.target)
         self.silent = {one.id for one in self.closest[:silent]}
-        # It begins with those who are farthest away, so that it must ask on.
+        # The node starts with the farthest contacts, so its lookup must iterate.
         for one in self.closest[-2 * self.k :]:
             self.stand.greet(one)
         held = [self.stand.bucket(number) for number in range(32)]
@@ -316,12 +316,12 @@ class World:
         self.most, self.under_way = 0, 0
 
     def begin(self, verb: str, *args: Any) -> list[Said]:
-        """Call a verb; return the questions that come at once."""
+        """Call a method of the node; return the messages that it sends at once."""
         self.stand.node.ask(verb, self.target, *args)
         return self._note(self.stand.node.take())
 
     def answer(self, question: Said, value: bytes | None = None) -> list[Said]:
-        """Let whom a question went to answer it; return what is sent next."""
+        """Answer a request on behalf of its recipient; return what is sent next."""
         one, message = self.by_address[question.to], question.message
         self.under_way -= 1
         if value is not None:
@@ -331,7 +331,7 @@ class World:
         return self._note(self.stand.node.hear(one.address, reply))
 
     def go_on(self, waiting: list[Said], holder: int | None = None) -> list[Said]:
-        """Answer all questions until none is left; return what is to be stored."""
+        """Answer requests until none is pending; return the `Store` messages sent."""
         other: list[Said] = []
         for _ in range(6 * POPULATION):
             queue = [one for one in waiting if isinstance(one.message, ASKING)]
@@ -355,9 +355,9 @@ class World:
         return [one for one in self.stand.node.ctx.events if isinstance(one, Ended)]
 
     def _seen_from(self, one: Contact) -> tuple[Contact, ...]:
-        """Return whom somebody names: only those who are close know who is closest.
+        """Return the contacts in a peer's reply; only close peers know the closest.
 
-        Half of those have heard that the silent ones are gone.
+        Half of the close peers have already evicted the unresponsive ones.
         """
         rank = self.closest.index(one)
         first = rank // 3
@@ -550,22 +550,22 @@ def _reported(values: list[bytes | None]) -> str:
     return f"{len(values)} reports: {values}" if values else "nothing was reported"
 
 
-# Crowds: overlays in virtual time, lookups in them, and the truth about those.
+# Overlays in virtual time, lookups in them, and their expected results.
 
 SPACING_S = 0.2
-"""Seconds from one node that joins to the next."""
+"""Seconds between consecutive joins."""
 
 SETTLE_S = 12.0
-"""Seconds after the last has joined, in which each refreshes twice."""
+"""Seconds to wait after the last join, so that each node refreshes twice."""
 
 GAP_S = 2.5
-"""Seconds between two lookups, so that each is over before the next one begins."""
+"""Seconds allowed for a lookup to finish."""
 
 
 class Crowd:
-    """Who joins, through whom, with which ids.
+    """The ids, join order and bootstrap contacts of an overlay.
 
-    `case`: says how many, and their settings. `seed`: seeds all randomness.
+    `case` gives the number of nodes and their settings; `seed` seeds all randomness.
     """
 
     def __init__(self, case: Case, seed: int) -> None:
@@ -573,7 +573,7 @@ class Crowd:
         self.ids = tuple(seeded(seed, "ids").sample(range(1 << BITS), self.nodes))
 
     def scenario(self, lasts_s: float, loss: float = 0.0) -> Scenario:
-        """Return the scenario in which they join, and nothing else."""
+        """Return a scenario with only the joins: no lookups and no crashes."""
         rng = seeded(self.seed, "joins")
         return Scenario(
             nodes=self.nodes, seed=self.seed, config=config_of(self.case),
@@ -587,14 +587,14 @@ class Crowd:
 
 
 def settled_s(nodes: int) -> float:
-    """Return when all have joined and buckets are filled, in seconds of the run."""
+    """Return the time by which all nodes have joined and filled their buckets."""
     return SPACING_S * nodes + SETTLE_S
 
 
 def asks(
     finder: type[Any], case: Case, seed: int, lookups: int
 ) -> tuple[Run, list[int]]:
-    """Let a crowd settle, then look ids up; return the run and the acts' numbers."""
+    """Let an overlay settle and run lookups; return the run and their indexes."""
     crowd, rng = Crowd(case, seed), seeded(seed, "lookups")
     at_s = settled_s(crowd.nodes)
     askers = rng.sample(range(crowd.nodes), min(crowd.nodes, lookups))
@@ -607,7 +607,7 @@ def asks(
 
 
 def recalls(run: Run, acts: Sequence[int], k: int) -> list[float]:
-    """Return, for each lookup, the share of the k closest of all that it found."""
+    """Return each lookup's recall: the share of the true k closest that it found."""
     ids = run.scenario.ids
     found = {(node, one.target): set(one.closest) for _, node, one in run.events(Ended)}
     shares = []
@@ -621,7 +621,7 @@ def recalls(run: Run, acts: Sequence[int], k: int) -> list[float]:
 
 
 def costs_of(run: Run, acts: Sequence[int]) -> float:
-    """Return how many questions a lookup took, in the mean, by the journal."""
+    """Return the mean number of requests per lookup, from the journal."""
     wanted = {_who_and_what(run, number) for number in acts}
     asked = sum(
         (one.node, one.message.target) in wanted
@@ -631,7 +631,7 @@ def costs_of(run: Run, acts: Sequence[int]) -> float:
 
 
 def most_under_way(run: Run, acts: Sequence[int]) -> int:
-    """Return how many questions of one lookup were under way at once, at most."""
+    """Return the maximum number of requests that any lookup had in flight."""
     wanted = {_who_and_what(run, number) for number in acts}
     answer_s = run.scenario.config.answer_s  # type: ignore[attr-defined]
     waiting: dict[tuple[str, int], tuple[tuple[str, int], float]] = {}
@@ -698,7 +698,7 @@ def finds_closest(subject: Subject, case: Case) -> Verdict:
 
 
 RECALL = 0.98
-"""The reference found 99.5 % or more in each of 36 runs of 24 to 120 nodes."""
+"""Required recall; the reference had 99.5 % or more in 36 runs of 24 to 120 nodes."""
 
 
 @check(
@@ -740,13 +740,13 @@ def costs(subject: Subject, case: Case) -> Verdict:
 
 
 HONEST = 0.9
-"""Who finds less than this of the closest is cheap without having done the work."""
+"""Minimum recall for the cost to count: skipping the work would be cheap too."""
 
 BANDS = Bands(((1.2, 1.0), (1.6, 0.6), (2.5, 0.3)), floor=0.5)
 
 
 def needed(nodes: int, k: int, alpha: int) -> float:
-    """Return how many questions the reference needs for one lookup, about.
+    """Return the reference solution's approximate number of requests per lookup.
 
     Fitted to 36 runs of the reference with 24 to 120 nodes, k of 5 to 8 and alpha of 2
     to 4: each mean was between 0.91 and 1.09 times this.
@@ -774,13 +774,13 @@ def endures(subject: Subject, case: Case) -> Verdict:
         f"{case['enough']:.0%} of {tried}", f"{good} of them",
         "there are k replicas: after a timeout, is the next node queried?",
     )  # fmt: skip
-    assert last is not None  # a case has one run at least
+    assert last is not None  # a case has at least one run
     return Verdict((finding,), last.scenario.seed, last.last_events())
 
 
 VALUES, KEEPERS, TRIES = 25, 3, 10_000
-"""Values of a run, how many of those who should keep one do not crash, and how many
-keys are tried for that."""
+"""Values stored per run, minimum surviving replicas of each, and maximum keys tried to
+find such values."""
 
 
 @check(
@@ -839,12 +839,12 @@ def meets_sockets(subject: Subject, case: Case) -> Verdict:
 ON_SOCKETS = 8
 
 TRIED_S = ((2.5, 4.0), (5.5, 7.0), (9.0, 11.0))
-"""Seconds of the run on sockets at which values are put, and looked for. The reference
-finds them the first time; a machine that is busy may need the others."""
+"""Times of the puts and gets in the run on sockets. The reference solution succeeds at
+the first attempt; a loaded machine may need the later ones."""
 
 
 def _struck(kademlia: type, case: Case, seed: int) -> Run:
-    """Put values, let some nodes crash, and get the values at others."""
+    """Store values, crash some nodes, and get the values from surviving nodes."""
     crowd, nodes, rng = Crowd(case, seed), case["nodes"], seeded(seed, "struck")
     at_s = settled_s(nodes)
     dead = rng.sample(range(1, nodes), round(case["dead"] * nodes))
@@ -866,10 +866,10 @@ def _struck(kademlia: type, case: Case, seed: int) -> Run:
 
 
 def _lasting(ids: Sequence[int], left: set[int], k: int, rng: Rng) -> Iterator[int]:
-    """Yield keys of which some of the k closest nodes are left.
+    """Yield keys for which enough of the k closest nodes survive.
 
-    Of a value whose keepers are all dead nobody's lookup finds a copy. Where too few
-    nodes are left for that, after `TRIES`, any key will do.
+    No lookup can find a value whose replicas have all crashed. If too few nodes
+    survive, any key is accepted after `TRIES` attempts.
     """
     for tries in count():
         key = rng.getrandbits(32)
@@ -879,19 +879,19 @@ def _lasting(ids: Sequence[int], left: set[int], k: int, rng: Rng) -> Iterator[i
 
 
 def _card(key: int, seed: int) -> bytes:
-    """Return the value of a key: who has not been told it cannot tell it."""
+    """Return a key's random value, which a node cannot guess without receiving it."""
     return f"card {seeded(seed, 'card', key).getrandbits(32):08x}".encode()
 
 
-# Check 5.1: questions about the student's own run, which is made again here.
+# Check 5.1: questions about the student's own run, which is repeated here.
 
 OWN_LOOKUPS = 20
 
 
 def own_run(subject: Subject, case: Case) -> Run:
-    """Run the student's own `Kademlia` with the student's own seed.
+    """Run the student's `Kademlia` with the student's seed.
 
-    A crowd settles, and 20 nodes look one id up each, one after the other.
+    The overlay settles, then 20 nodes in turn look up one id each.
     """
     kademlia = subject.protocol("Kademlia", SPEC)
     run, _ = asks(kademlia, case, case["seed"], OWN_LOOKUPS)

@@ -1,7 +1,7 @@
-"""What the classes of lab 4 begin with: requests that end, and walks that are driven.
+"""The base class of the nodes of lab 4: requests with timeouts, and a lookup driver.
 
-A node calls what students write: `heard`, `closest`, `new_lookup`, `on_find_value`,
-`put` and `get`. What they do not write does nothing.
+It calls the hooks that students implement: `heard`, `closest`, `new_lookup`,
+`on_find_value`, `put` and `get`. By default they do nothing.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ OnAnswer = Callable[[Any], None]
 OnEnd = Callable[[list[Contact], bytes | None], None]
 
 TRIES = 2
-"""Pings until somebody counts as gone: with one, each lost packet evicts a peer."""
+"""Pings before a peer counts as dead; with 1, any lost packet would evict a peer."""
 
 JOIN_S = 1.0
 MOST_VALUES = 1_000
 
 
 class Node:
-    """What your classes begin with.
+    """Base class for your Kademlia nodes.
 
     Attributes
     ----------
@@ -46,9 +46,9 @@ class Node:
     me : Contact
         Your own ``id`` and ``address``.
     buckets : dict of int to list of Contact
-        By number of the bucket; in each, who was seen longest ago comes first.
+        The k-buckets by index; in each, the least recently seen contact comes first.
     values : dict of int to bytes
-        What others have asked you to keep.
+        The values that peers have stored here, by key.
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
@@ -59,10 +59,10 @@ class Node:
         self._tag = 0
         self._waiting: dict[int, OnAnswer] = {}
 
-    # What you may use.
+    # Helpers that you can call.
 
     def ping(self, peer: Contact, then: Callable[[bool], None]) -> None:
-        """Ask whether a peer is there, and call ``then(True)`` or ``then(False)``."""
+        """Ping a peer; call ``then(True)`` if it responds, else ``then(False)``."""
         self._ping(peer, then, TRIES)
 
     def lookup(self, target: int, then: OnEnd, *, for_value: bool = False) -> None:
@@ -86,29 +86,29 @@ class Node:
         ids = tuple(one.id for one in closest)
         self.ctx.emit(Ended(self._tag, target, ids, value))
 
-    # What you write.
+    # Hooks that you implement.
 
     def heard(self, peer: Contact) -> None:
-        """Hear of a peer that has just sent a message."""
+        """Update the routing table with a peer that has just sent a message."""
 
     def closest(self, target: int, count: int) -> list[Contact]:
         """Return the contacts closest to `target`, the closest first."""
         return []
 
     def new_lookup(self, target: int) -> Any:
-        """Return a new walk to `target`."""
+        """Return a new lookup object for `target`."""
         return None
 
     def on_find_value(self, asker: Contact, message: FindValue) -> None:
-        """Answer with the value, or with whom you know."""
+        """Reply with the value, or with the closest contacts if it is not here."""
 
     def put(self, key: int, value: bytes) -> None:
-        """Keep a value at the nodes closest to its key."""
+        """Store a value at the nodes closest to its key."""
 
     def get(self, key: int) -> None:
         """Find a value, and report it."""
 
-    # The rest is given: it calls the above.
+    # The rest is provided; it calls the hooks above.
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
         """Join: look up our own id, through contacts; the first node has none."""
@@ -143,11 +143,11 @@ class Node:
         self.lookup(target, lambda closest, _: self.done(target, closest))
 
     def bucket(self, number: int) -> list[int]:
-        """Return the ids in a bucket, as it stands."""
+        """Return the ids currently in a bucket."""
         return [one.id for one in self.buckets.get(number, [])]
 
     def holds(self, key: int) -> bool:
-        """Return whether this node keeps a value for a key."""
+        """Return whether this node stores a value for a key."""
         return key in self.values
 
     def request(self, to: Address, make: Callable[..., Any], then: OnAnswer) -> None:
@@ -173,7 +173,7 @@ class Node:
         self.request(peer.address, Ping, answered)
 
     def _join(self) -> None:
-        """Ask all contacts, until somebody has answered; then look up our own id."""
+        """Query all contacts until one responds; then look up our own id."""
         if self.buckets:
             self.lookup(self.me.id, lambda closest, value: None)
             return
@@ -189,7 +189,7 @@ class Node:
 
 
 class _Walk:
-    """Drives one lookup: asks whom it names, tells it what came, and sees its end."""
+    """Drives a lookup: sends its requests, feeds it replies, and detects its end."""
 
     def __init__(
         self, node: Node, walk: Any, target: int, then: OnEnd, for_value: bool
@@ -203,11 +203,11 @@ class _Walk:
         self.in_flight, self.is_over = 0, False
 
     def step(self) -> None:
-        """Ask whom the walk names, and look whether it is over."""
+        """Query the peers that the lookup selects, and end it if it is done."""
         for peer in () if self.is_over else self.walk.next():
             self.in_flight += 1
             self.node.request(peer.address, self.make, partial(self._answered, peer))
-        # Who names nobody while nothing is under way would wait for ever.
+        # With no request in flight, the lookup would otherwise wait forever.
         if not self.is_over and (self.walk.is_done() or not self.in_flight):
             self._end(list(self.walk.result()), None)
 

@@ -1,4 +1,4 @@
-"""What the nodes of lab 4 say to each other, and what they are given."""
+"""Messages, settings and student parameters of lab 4."""
 
 from __future__ import annotations
 
@@ -22,21 +22,21 @@ Data = Annotated[bytes, Meta(max_length=MAX_VALUE_BYTES)]
 
 
 class Ping(Message, frozen=True):
-    """Question whether somebody is there."""
+    """A liveness request."""
 
     tag: Tag
     me: Contact
 
 
 class Pong(Message, frozen=True):
-    """Answer to `Ping`: I am."""
+    """The reply to `Ping`."""
 
     tag: Tag
     me: Contact
 
 
 class FindNode(Message, frozen=True):
-    """Question for the contacts closest to an id."""
+    """A request for the contacts closest to an id."""
 
     tag: Tag
     me: Contact
@@ -44,7 +44,7 @@ class FindNode(Message, frozen=True):
 
 
 class Nodes(Message, frozen=True):
-    """Answer: the closest that I know, the closest first."""
+    """A reply with the closest contacts that the sender knows, closest first."""
 
     tag: Tag
     me: Contact
@@ -52,7 +52,7 @@ class Nodes(Message, frozen=True):
 
 
 class FindValue(Message, frozen=True):
-    """Question for a value, or else for the contacts closest to its key."""
+    """A request for a value, or else for the contacts closest to its key."""
 
     tag: Tag
     me: Contact
@@ -60,7 +60,7 @@ class FindValue(Message, frozen=True):
 
 
 class Value(Message, frozen=True):
-    """Answer: I have it."""
+    """The reply to `FindValue` from a node that stores the value."""
 
     tag: Tag
     me: Contact
@@ -68,7 +68,7 @@ class Value(Message, frozen=True):
 
 
 class Store(Message, frozen=True):
-    """Please keep this value."""
+    """A request to store a value."""
 
     me: Contact
     key: Id
@@ -87,18 +87,18 @@ class Ended(Event, frozen=True):
 class Config(Settings, frozen=True, kw_only=True):
     """Settings of a node."""
 
-    # Contacts in a bucket, in an answer, and copies of a value
+    # Contacts per bucket and per reply, and replicas per value
     k: Annotated[int, Meta(ge=1, le=MAX_K)] = 8
-    # Questions that one lookup has under way at most
+    # Maximum requests in flight per lookup
     alpha: Annotated[int, Meta(ge=1, le=16)] = 3
-    # Seconds until a node that does not answer counts as silent
+    # Seconds until a request times out
     answer_s: Annotated[float, Meta(gt=0.0)] = 0.5
     # Seconds between two lookups of a random id, which keep buckets filled
     refresh_s: Annotated[float, Meta(gt=0.0)] = 5.0
 
 
 class Parameters(Settings, frozen=True, kw_only=True):
-    """What differs from student to student."""
+    """The parameters that differ per student."""
 
     # As in `Config`
     k: int
@@ -129,5 +129,5 @@ SPEC = ProtocolSpec(
 
 
 def config_of(case: Any) -> Config:
-    """Return the settings of a case."""
+    """Return the node settings for a test case."""
     return Config(k=case["k"], alpha=case["alpha"])

@@ -1,4 +1,4 @@
-"""Lab 5, failure detection: telling the dead from the slow."""
+"""Lab 5, failure detection: distinguishing crashed nodes from slow ones."""
 
 from __future__ import annotations
 

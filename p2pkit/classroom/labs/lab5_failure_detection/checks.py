@@ -1,4 +1,4 @@
-"""The checks of lab 5: one member, whole groups, and questions."""
+"""Checks of lab 5: a single member, whole groups, and questions."""
 
 from __future__ import annotations
 
@@ -50,9 +50,9 @@ from p2pkit.harness import (
 
 PROBER = ("Prober",)
 SWIM = ("Swim", "overrides", "Prober")
-"""What a class is made of: a mistake in one of these can show in it."""
+"""The names that each class depends on: a bug in any of them can fail its checks."""
 
-# Checks 1.1, 2.1, 2.2, 3.1 and 3.2: one member among others that the check plays.
+# Checks 1.1, 2.1, 2.2, 3.1 and 3.2: one member among simulated peers.
 
 OTHERS = 8
 MAX_PROBES = 200  # random probes miss a member with probability 8 (7/8)^200, or 2e-11
@@ -61,9 +61,9 @@ STATES = ("alive", "suspect", "dead")
 
 
 class Stand:
-    """One member, and seven or more that the check plays.
+    """A test harness: one member, with seven or more simulated peers.
 
-    `member`: what `Subject.protocol` returned. `case`: decides settings and chance.
+    `member` is the result of `Subject.protocol`; `case` gives settings and seed.
     """
 
     def __init__(self, member: type[Any], case: Case, others: int = OTHERS) -> None:
@@ -73,7 +73,7 @@ class Stand:
 
     @property
     def down(self) -> list[Address]:
-        """Whom the member has declared dead, in that order."""
+        """The peers that the member has declared dead, in order."""
         down: list[Any] = [x.about for x in self.node.ctx.events if isinstance(x, Down)]
         for one in down:
             if not isinstance(one, tuple):
@@ -82,7 +82,7 @@ class Stand:
         return down
 
     def probe(self) -> Said | None:
-        """Wait for the next ping; the news along with it are left out."""
+        """Wait for the next ping, and return it without piggybacked updates."""
         for _ in range(2 * round(self.config.period_s / STEP_S)):
             for one in bare(self.node.wait(STEP_S)):
                 if isinstance(one.message, Ping):
@@ -95,7 +95,7 @@ class Stand:
 
 
 def bare(said: list[Said]) -> list[Said]:
-    """Return what was said, without the news."""
+    """Return the messages without their piggybacked membership updates."""
     return [
         one._replace(message=msgspec.structs.replace(one.message, news=()))
         if hasattr(one.message, "news")
@@ -174,7 +174,7 @@ def probes(subject: Subject, case: Case) -> Verdict:
 
 
 def _in_vain(stand: Stand, ping: Said) -> list[Finding]:
-    """Judge what comes after a ping that nobody answers."""
+    """Check what the member does after a ping goes unanswered."""
     node, config = stand.node, stand.config
     before = bare(node.wait(config.ack_s - 2 * STEP_S))
     asked = bare(node.wait(3 * STEP_S))
@@ -216,7 +216,7 @@ def _in_vain(stand: Stand, ping: Said) -> list[Finding]:
 
 
 def _answered(prober: type[Any], case: Case) -> list[Finding]:
-    """Judge what an answer changes: a direct one, a relayed one, a late one."""
+    """Check the effect of direct and relayed acks, and that all peers get probed."""
     direct, relayed = Stand(prober, case), Stand(prober, case)
     ping = direct.probe()
     said: list[Said] = []
@@ -389,7 +389,7 @@ def suspects(subject: Subject, case: Case) -> Verdict:
 
 
 def _objects(swim: type[Any], case: Case) -> list[Finding]:
-    """Judge what a member says when it hears that it is suspected."""
+    """Check that a member refutes a suspicion about itself."""
     stand = Stand(swim, case)
     peer = stand.node.neighbors[0]
 
@@ -420,13 +420,13 @@ def _objects(swim: type[Any], case: Case) -> list[Finding]:
 
 
 def _believes(swim: type[Any], case: Case) -> list[Finding]:
-    """Judge whom a member believes when others tell it of a third."""
+    """Check how a member applies updates that it receives about other members."""
     stand = Stand(swim, case)
     node, config = stand.node, stand.config
     teller, saved, lost = node.neighbors[0], node.neighbors[1], node.neighbors[2]
     told = (News(saved, "suspect", 0), News(lost, "suspect", 0))
     node.hear(teller, Ack(999, told))
-    node.hear(teller, Ack(999, (News(lost, "alive", 0),)))  # no objection
+    node.hear(teller, Ack(999, (News(lost, "alive", 0),)))  # no refutation
     node.hear(teller, Ack(999, (News(saved, "alive", 1),)))
     for _ in range(round((config.suspicion_s + 0.5) / STEP_S)):
         for one in bare(node.wait(STEP_S)):
@@ -455,12 +455,12 @@ def _believes(swim: type[Any], case: Case) -> list[Finding]:
 LATENCY_S = 0.01
 
 MOST_LOAD = 20
-"""Messages of one member in one period at most, or a run is cut short; with three
-helpers and 20 % of the packets lost, the reference sends about six."""
+"""Maximum messages per member and period before a run is aborted; with three helpers
+and 20 % packet loss, the reference solution sends about six."""
 
 
 def group(case: Case, seed: int, lasts_s: float, loss: float = 0.0) -> Scenario:
-    """Return a group in which all know all, and nothing happens."""
+    """Return a fault-free scenario in which every member knows all others."""
     return Scenario(
         nodes=case["nodes"], seed=seed, config=config_of(case), lasts_s=lasts_s,
         link=Link(latency=Constant(LATENCY_S), loss=loss),
@@ -468,17 +468,17 @@ def group(case: Case, seed: int, lasts_s: float, loss: float = 0.0) -> Scenario:
     )  # fmt: skip
 
 
-# When is a crash noticed?
+# Detection time: how soon is a crash detected?
 
 APART_S = 6.0
 
 CRASHES = 2
-"""Crashes of one run, so many seconds apart. More would not do: some members still
-ping who has crashed before, and find the next one later than the law says."""
+"""Crashes per run, `APART_S` seconds apart. With more, members that still ping an
+earlier victim would detect the next crash later than theory predicts."""
 
 SLOW, UNSEEN = 10, 20
-"""One crash of so many may be told of late, or not before the run ends: by chance
-nobody may ping for six periods."""
+"""One in this many crashes may be reported late, or not before the run ends: by chance,
+no member may ping the victim for six periods."""
 
 
 @check(
@@ -523,7 +523,7 @@ def notices(subject: Subject, case: Case) -> Verdict:
 
 
 def first_detection(nodes: float) -> float:
-    """Return the periods until somebody pings who has crashed: near e / (e - 1).
+    """Return the mean periods until a crashed node is pinged: about e / (e - 1).
 
     Examples
     --------
@@ -535,8 +535,8 @@ def first_detection(nodes: float) -> float:
 
 
 SLACK = 0.25
-"""Periods beside the interval of the mean. In 30 cases of 120 crashes the reference was
-0.14 below to 0.22 above the law, and half of the interval was 0.15 to 0.2."""
+"""Margin in periods, added to the confidence interval of the mean. In 30 cases of 120
+crashes the reference was -0.14 to +0.22 off theory; the half-width was 0.15 to 0.2."""
 
 
 # How often is a living member declared dead?
@@ -576,9 +576,9 @@ def alarms(subject: Subject, case: Case) -> Verdict:
 
 
 def false_alarm(loss: float, helpers: int) -> float:
-    """Return the share of probes that fail although the target lives.
+    """Return the share of probes of a live target that fail (false positives).
 
-    There and back are two packets, through a helper four.
+    A direct round trip takes two packets; one through a helper takes four.
 
     Examples
     --------
@@ -590,10 +590,10 @@ def false_alarm(loss: float, helpers: int) -> float:
 
 
 ROOM = 0.4
-"""Of the law. The reference was within 17 % of it in 36 cases of three runs."""
+"""Relative tolerance; the reference was within 17 % in 36 cases of three runs."""
 
 
-# What does it cost?
+# Message cost.
 
 
 @check(
@@ -629,16 +629,16 @@ def costs(subject: Subject, case: Case) -> Verdict:
 
 
 BANDS = Bands(((1.1, 1.0), (1.6, 0.6), (2.5, 0.3)), floor=0.8)
-"""Of two messages, a ping and an ack; the reference had 2.00 in each of 36 runs."""
+"""Relative to two messages (ping and ack); the reference had 2.00 in all 36 runs."""
 
 QUIET_S = 20.0
 
 
-# Does it hold when things go wrong?
+# Behavior under crashes and pauses.
 
 KILL_S, PAUSE_S, RESUME_S, END_S = 3.0, 6.0, 8.5, 34.0
-"""In 100 runs of the reference without loss and 40 with 5 %, every death was known to
-all at the end, and nobody who lived was declared dead."""
+"""Fault schedule. In 100 reference runs without loss and 40 with 5 % loss, all members
+learned of every crash by the end, and no live member was declared dead."""
 
 
 @check(
@@ -676,7 +676,7 @@ def refutes(subject: Subject, case: Case) -> Verdict:
 
 
 def troubled(swim: type, case: Case, seed: int) -> tuple[Run, int]:
-    """Run a group in which one is killed and another paused; return who is killed."""
+    """Run a group with one crash and one pause; return the run and the victim."""
     victim, slow = seeded(seed, "fates").sample(range(case["nodes"]), 2)
     fates = (
         Fate(KILL_S, victim, "kill"), Fate(PAUSE_S, slow, "pause"),
@@ -747,7 +747,7 @@ def _crashed(run: Run) -> Iterator[tuple[float, str]]:
 
 
 def _first_ping(run: Run, at_s: float, name: str) -> float | None:
-    """Return when somebody first pinged who has crashed."""
+    """Return the time of the first ping sent to a node after its crash."""
     for one in run.journal.of("sent", Ping):
         if one.peer == name and one.at_s > at_s:
             return one.at_s
@@ -761,11 +761,11 @@ def _first_down(run: Run, at_s: float, name: str) -> float | None:
     return min((when for when in times if when > at_s), default=None)
 
 
-# Check 5.1: questions about the student's own run, which is made again here.
+# Check 5.1: questions about the student's own run, which is repeated here.
 
 
 def own_run(subject: Subject, case: Case) -> Run:
-    """Run the student's own `Swim` with the student's own seed.
+    """Run the student's `Swim` with the student's seed.
 
     One member is killed after 3 s, another one is paused from 6 s to 8.5 s.
     """

@@ -1,7 +1,7 @@
-"""What the classes of lab 5 begin with: a group, periods, and news that travel along.
+"""The base class of the nodes of lab 5: membership, periods, and piggybacked updates.
 
-A member calls what students write: `on_period`, `on_beat`, `on_ping_req`, `on_ack`,
-`failed` and `on_news`. What they do not write does nothing.
+It calls the hooks that students implement: `on_period`, `on_beat`, `on_ping_req`,
+`on_ack`, `failed` and `on_news`. By default they do nothing.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from p2pkit.classroom.labs.lab5_failure_detection.wire import (
 from p2pkit.core import Address, Context
 
 COPIES = 3
-"""How often a piece of news is told, for each doubling of the group."""
+"""Retransmission multiplier: an update is sent this many times log2(group size)."""
 
 
 class Member:
-    """What your classes begin with.
+    """Base class for your failure detectors.
 
     Attributes
     ----------
@@ -42,7 +42,7 @@ class Member:
     others : list of Address
         All other members, dead or alive.
     down : dict of Address to float
-        Whom you have declared dead, and when.
+        The members that you have declared dead, with the time.
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
@@ -54,20 +54,20 @@ class Member:
         self._news: dict[Address, News] = {}
         self._copies: dict[Address, int] = {}
 
-    # What you may use.
+    # Helpers that you can call.
 
     def new_tag(self) -> int:
-        """Return a number that no question of yours has had."""
+        """Return a request tag that this member has not used before."""
         self._tag += 1
         return self._tag
 
     def pick(self, count: int, but: Address | None = None) -> list[Address]:
-        """Return `count` different members at random, none of them down, nor `but`."""
+        """Return `count` distinct random members, excluding dead ones and `but`."""
         able = [one for one in self.others if one not in self.down and one != but]
         return self.ctx.rng.sample(able, min(count, len(able)))
 
     def say(self, to: Address, message: Ping | PingReq | Ack) -> None:
-        """Send a message, and some news along with it."""
+        """Send a message with pending membership updates piggybacked on it."""
         self.ctx.send(to, msgspec.structs.replace(message, news=self._for(to)))
 
     def declare(self, peer: Address) -> None:
@@ -77,40 +77,40 @@ class Member:
             self.ctx.emit(Down(peer))
 
     def spread(self, news: News) -> None:
-        """Tell a piece of news along with the next messages."""
+        """Queue a membership update to be piggybacked on the next messages."""
         self._news[news.about] = news
         self._copies[news.about] = COPIES * ceil(log2(len(self.others) + 2))
 
-    # What you write.
+    # Hooks that you implement.
 
     def on_period(self) -> None:
-        """Do what is to be done once in each period."""
+        """Run one protocol period."""
 
     def on_beat(self, sender: Address) -> None:
-        """Hear a beat."""
+        """Handle a heartbeat."""
 
     def on_ping(self, sender: Address, message: Ping) -> None:
-        """Answer a ping; this you need not write."""
+        """Answer a ping; you do not need to override this."""
         self.say(sender, Ack(message.tag))
 
     def on_ping_req(self, sender: Address, message: PingReq) -> None:
-        """Hear that somebody wants a target to be pinged."""
+        """Handle a request to ping a target on the sender's behalf."""
 
     def on_ack(self, sender: Address, message: Ack) -> None:
-        """Hear an answer."""
+        """Handle an ack."""
 
     def on_news(self, news: News) -> None:
-        """Hear what somebody believes of a member."""
+        """Handle a membership update."""
 
-    # The rest is given: it calls the above.
+    # The rest is provided; it calls the hooks above.
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
-        """Learn who the others are, and begin at a random moment of a period."""
+        """Store the other members, and start at a random point of a period."""
         self.others = list(contacts)
         self.ctx.after(self.ctx.rng.random() * self.config.period_s, self._on_period)
 
     def receive(self, sender: Address, message: Any) -> None:
-        """Dispatch a message to its handler, after the news that came with it."""
+        """Handle a message's piggybacked updates, then dispatch the message."""
         for one in getattr(message, "news", ()):
             self.on_news(one)
         match message:
@@ -133,12 +133,12 @@ class Member:
         self.on_period()
 
     def _for(self, to: Address) -> tuple[News, ...]:
-        """Return what to tell: first what concerns them, then what was told least."""
+        """Select updates to piggyback: about the recipient first, then least sent."""
         told = [about for about, left in self._copies.items() if left > 0]
         told.sort(key=lambda about: -self._copies[about])
         own = self._news.get(to)
         if own is not None and own.state != "alive":
-            # Who is suspected must hear of it, or could not object.
+            # A suspect must learn of the suspicion in order to refute it.
             told = [to, *(about for about in told if about != to)]
         told = told[:MOST_NEWS]
         for about in told:

@@ -1,4 +1,4 @@
-"""What the members of lab 5 say to each other, and what they are given."""
+"""Messages, settings and student parameters of lab 5."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from p2pkit.core import Address, Event, Message, MsgpackCodec, Rng, Settings
 from p2pkit.harness import ProtocolSpec
 
 MOST_NEWS = 6
-"""News in one message: six fit a datagram several times over."""
+"""Maximum updates per message: six take only a fraction of a datagram."""
 
 State = Literal["alive", "suspect", "dead"]
 Tag = Annotated[int, Meta(ge=0, lt=2**31)]
@@ -19,9 +19,9 @@ Incarnation = Annotated[int, Meta(ge=0, lt=2**31)]
 
 
 class News(msgspec.Struct, frozen=True):
-    """What somebody believes of a member.
+    """A membership update: the state that some node attributes to a member.
 
-    Only the member itself raises its `incarnation`; it does so to object.
+    Only the member itself increments its `incarnation`, to refute a suspicion.
     """
 
     about: Address
@@ -33,18 +33,18 @@ AllNews = Annotated[tuple[News, ...], Meta(max_length=MOST_NEWS)]
 
 
 class Beat(Message, frozen=True):
-    """I am here; said to everybody, again and again."""
+    """A heartbeat, sent periodically to all members."""
 
 
 class Ping(Message, frozen=True):
-    """Question whether somebody is there."""
+    """A liveness probe."""
 
     tag: Tag
     news: AllNews = ()
 
 
 class PingReq(Message, frozen=True):
-    """Please ping the target for me, and pass on its answer."""
+    """A request to ping the target and relay its ack (an indirect probe)."""
 
     tag: Tag
     target: Address
@@ -52,7 +52,7 @@ class PingReq(Message, frozen=True):
 
 
 class Ack(Message, frozen=True):
-    """Answer to `Ping`, with its tag; or to `PingReq`, with the tag of that."""
+    """The reply to a `Ping` or `PingReq`, with the tag of that request."""
 
     tag: Tag
     news: AllNews = ()
@@ -67,23 +67,23 @@ class Down(Event, frozen=True):
 class Config(Settings, frozen=True, kw_only=True):
     """Settings of a member."""
 
-    # Seconds between two beats, or two probes
+    # Seconds between heartbeats, or between probes
     period_s: Annotated[float, Meta(gt=0.0)] = 1.0
     # Seconds without a beat after which `Heartbeat` declares a member dead
     silence_s: Annotated[float, Meta(gt=0.0)] = 3.5
     # Seconds until helpers are asked; less than a third of a period
     ack_s: Annotated[float, Meta(gt=0.0)] = 0.3
-    helpers: Annotated[int, Meta(ge=0, le=16)] = 3  # how many are asked
-    # Seconds that a suspect has to object
+    helpers: Annotated[int, Meta(ge=0, le=16)] = 3  # per indirect probe
+    # Seconds that a suspect has to refute the suspicion
     suspicion_s: Annotated[float, Meta(gt=0.0)] = 12.0
 
 
 class Parameters(Settings, frozen=True, kw_only=True):
-    """What differs from student to student."""
+    """The parameters that differ per student."""
 
     helpers: int  # as in `Config`
     nodes: int  # members of your group
-    # Share of the packets that get lost where your false alarms are counted
+    # Packet loss rate of the runs that measure your false positives
     loss: float
     seed: int  # seeds all randomness of your own run
 
@@ -108,5 +108,5 @@ SPEC = ProtocolSpec(
 
 
 def config_of(case: Any) -> Config:
-    """Return the settings of a case."""
+    """Return the node settings for a test case."""
     return Config(helpers=case["helpers"])

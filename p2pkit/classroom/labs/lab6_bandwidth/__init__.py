@@ -1,4 +1,4 @@
-"""Lab 6, bandwidth: what a message costs on the wire, and how to say less."""
+"""Lab 6, bandwidth: what a message costs on the wire, and how to reduce it."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ __all__ = [
     "LAB", "Chatty", "Config", "Digest", "Parameters", "Readings", "Versions",
     "own_capture", "readings_of", "summary_of", "versions_of", "wire_bytes",
 ]  # fmt: skip
-# Not `open`: whoever imports all must not lose Python's own.
+# `open` is left out so that `import *` does not shadow the built-in.
 
 LAB = Lab(
     slug="lab6_bandwidth",
@@ -32,7 +32,7 @@ LAB = Lab(
     draw=draw,
     checks=checks_in(checks),
     experiment=checks.own_run,
-    # `split` and `bdecode` stand there as well
+    # These modules also implement `split` and `bdecode`
     closed=(*CLOSED, "p2pkit.core.message", "p2pkit.core.libraries", "bencode2"),
 )
 

@@ -1,4 +1,4 @@
-"""The checks of lab 6: bytes of a capture, a thrifty protocol, and questions."""
+"""Checks of lab 6: parsing a capture, a low-bandwidth protocol, and questions."""
 
 from __future__ import annotations
 
@@ -55,16 +55,16 @@ from p2pkit.harness import (
     try_often,
 )
 
-# Checks 1.1, 1.2, 4.1 and 4.2: what is around a message, and what that costs.
+# Checks 1.1, 1.2, 4.1 and 4.2: the headers around a message, and their cost.
 
 ETHERNET = 14
 
 SHOWN = 3
-"""Frames that a verdict tells of, of those that were read wrongly."""
+"""Maximum number of misparsed frames that a verdict shows."""
 
 LEAST_RIGHT = 3
-"""Lines that must be right: whoever puts the whole capture in one of them closes it,
-and has read nothing. Who takes one line for another still has three."""
+"""Minimum correct ledger lines: putting all bytes in one line gives the right total
+without any parsing, while confusing two lines still leaves three correct."""
 
 LEDGER = ("payload", "udp", "tcp", "ip", "ethernet")
 
@@ -125,7 +125,7 @@ def reads_odd_frames(subject: Subject, case: Case) -> Verdict:
         apart(claim, lambda c=claim, f=few, h=hint: _all_read(subject, c, f, h))  # type: ignore[misc]
         for claim, (few, hint) in kinds.items()
     )
-    # Whoever always says None has read nothing.
+    # A solution that always returns None earns nothing.
     if not isinstance(subject.call("read_headers", first), dict):
         findings = tuple(_nothing(one) for one in findings)
     return Verdict(essential(findings, 0), case.seed)
@@ -183,7 +183,7 @@ def foretells(subject: Subject, case: Case) -> Verdict:
     mtu, rng = case["mtu"], seeded(case.seed, "sizes")
     room = mtu - 20 - TCP_BYTES
     many = [(rng.randint(1, 40), rng.randint(1, room)) for _ in range(case["runs"])]
-    # Each message is built of so many full segments, and so many bytes in one more.
+    # Each row is (number of full segments, bytes in one more segment).
     rows = {
         "a message that fits one segment": [(0, 1), (0, 17), (0, room - 1), (1, 0)],
         "one byte more takes another segment": [(1, 1), (2, 0), (2, 1)],
@@ -242,7 +242,7 @@ def _all_read(subject: Subject, claim: str, frames: list[Built], hint: str) -> F
 
 
 def _same_lengths(found: Any, truth: dict[str, Any]) -> bool:
-    names = ("ethernet", "ip", "transport", "data")  # who said it is check 1.1's
+    names = ("ethernet", "ip", "transport", "data")  # check 1.1 covers the addresses
     return isinstance(found, dict) and all(found.get(n) == truth[n] for n in names)
 
 
@@ -261,12 +261,12 @@ def _shown(frames: list[bytes], found: list[Any], truth: list[Any]) -> tuple[str
     )
 
 
-# Checks 2.1 to 2.3: bencoding, and what a datagram of the DHT is.
+# Checks 2.1 to 2.3: bencoding, and classifying DHT datagrams.
 
 MOST_DEPTH = 3
 
 TRAP = b"1:q9:find_node1:t2:aa1:y1:q"
-"""Bytes that look like the end of a query, inside the value of something else."""
+"""Bytes that look like the end of a query, to embed in another message's value."""
 
 
 @check(
@@ -337,10 +337,10 @@ def refuses(subject: Subject, case: Case) -> Verdict:
         _refused(subject, f"{claim} raises ValueError", data)
         for claim, data in rows.items()
     )
-    read = "a right value is still read"  # a condition, and no merit
+    read = "a right value is still read"  # a precondition; it earns no points
     good = apart(read, lambda: _decoded(subject, read, payloads))
     good = msgspec.structs.replace(good, weight=0.0)
-    if not good.holds:  # who refuses everything has refused nothing in particular
+    if not good.holds:  # rejecting every input earns nothing
         findings = tuple(
             Finding(one.claim, 0.0, one.expected, "a right value is refused too")
             for one in findings
@@ -354,12 +354,12 @@ def refuses(subject: Subject, case: Case) -> Verdict:
 
 
 def dht_payloads(nodes: int, seed: int) -> list[bytes]:
-    """Return the datagrams of a DHT, without what is around them."""
+    """Return the UDP payloads of a simulated DHT's traffic."""
     return [one.parts["data"] for one in dht_frames(nodes, seed)]
 
 
 def _name(payload: bytes) -> str:
-    """Return the name of a datagram of the capture, which is a valid query or reply."""
+    """Return the query name of a valid DHT datagram, or "reply"."""
     message: Any = bdecode(payload)
     return str(message.get(b"q", b"reply").decode())
 
@@ -381,7 +381,7 @@ def _decoded(subject: Subject, claim: str, data: list[bytes]) -> Finding:
     right, wrong = 0, "all of them"
     for one in data:
         found = subject.call("bdecode", one)
-        # Not only equal: True is no 1, and text is no bytes.
+        # Compare reprs, not values: True must not pass for 1, nor str for bytes.
         if repr(found) == repr(bdecode(one)):
             right += 1
         else:
@@ -443,7 +443,7 @@ def _kind_is_none(subject: Subject, data: list[bytes]) -> bool:
         return False
 
 
-# Checks 3.1 and 3.2: messages out of a stream.
+# Checks 3.1 and 3.2: message framing and stream reassembly.
 
 WRAP = 1 << 32
 
@@ -557,29 +557,29 @@ def _shuffled(segments: Segments, rng: Rng) -> Segments:
     return rng.sample(segments, len(segments))
 
 
-# Checks 5.1 to 5.4: a protocol that says less, and is understood as well.
+# Checks 5.1 to 5.4: a protocol that delivers the same data in fewer bytes.
 
 FIRST_S, LAST_S, LASTS_S = 2.0, 30.0, 40.0
-"""When the first and the last values are measured, and when a run ends."""
+"""Times of the first and the last measurement, and the duration of a run."""
 
 CHANGES = 20
-"""Values that are measured in a run, one station after the other."""
+"""Number of measurements per run, taken by the stations in turn."""
 
 SOON_S = 1.0
-"""Within which everybody should have a new value where nothing is lost. Told on at
-once it takes some 30 ms; told once a period, several periods."""
+"""Deadline for a new value to reach all stations without packet loss. Forwarding at
+once takes about 30 ms; forwarding once per period takes several periods."""
 
 BANDS = Bands(((1.1, 1.0), (1.4, 0.6), (2.5, 0.3)), floor=0.3)
 
 DIGEST_BYTES = HEADER_BYTES + 31
 
 READING_BYTES = HEADER_BYTES + 49
-"""A datagram with a digest, and one with a new reading, to a byte or two."""
+"""Sizes of a datagram with a digest and with one reading, to within two bytes."""
 
 LOSSY_S = 20.0
-"""Seconds after the last value within which everybody must have it in spite of loss:
-the reference took 3.8 s at most in 150 runs with a fifth of all datagrams lost, and
-11.8 s with three tenths."""
+"""Deadline after the last measurement for all stations to converge under loss. The
+reference solution took at most 3.8 s in 150 runs with 20 % packet loss, and 11.8 s with
+30 %."""
 
 ODDS = 0.5
 
@@ -649,7 +649,7 @@ def costs(subject: Subject, case: Case) -> Verdict:
 
 
 def _exchange(thrifty: type[Any], case: Case) -> Finding:
-    """Judge the replies to Versions, unless the design does not use that message."""
+    """Check the replies to `Versions`, unless the design does not use it."""
     node, wrong = OneNode(thrifty, Config(), 3, case.seed), ""
     node.hear(0, Readings(((1, 1, b"a"), (2, 2, b"b"), (3, 1, b"c"))))
     ours = (1, 1), (2, 2), (3, 1)
@@ -679,9 +679,9 @@ def _exchange(thrifty: type[Any], case: Case) -> Finding:
 
 
 def law(case: Case) -> float:
-    """Return the bytes of a run by the law that the reference follows.
+    """Return the theoretical bytes per run of the reference design.
 
-    A change floods a graph of n stations and e links: 2e - n + 1 datagrams. Beside
+    A change floods a graph of n stations and e links: 2e - n + 1 datagrams. Besides
     that, each station sends one digest a period. The reference solution takes 0.99
     to 1.01 times as much, at 12 to 40 stations with 3 to 8 peers, in 150 runs.
     """
@@ -742,19 +742,19 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
 
 
 def own_run(subject: Subject, case: Case) -> Run:
-    """Run the student's own class with the student's own seed."""
+    """Run the student's `Thrifty` with the student's seed."""
     thrifty = subject.protocol("Thrifty", SPEC)
     return play_whole(thrifty, scenario_of(case, case["seed"]))
 
 
 def scenario_of(case: Case, seed: int) -> Scenario:
-    """Return a run in which stations measure one after the other, some twice."""
+    """Return a scenario in which the stations measure in turn, some twice."""
     nodes = case["nodes"]
     step_s = (LAST_S - FIRST_S) / (CHANGES - 1)
     acts, wind = [], seeded(seed, "wind")
     for number in range(CHANGES):
         station = number * 7 % nodes
-        # Who has heard one value can tell no other one before it is measured.
+        # Values are random, so that a node cannot predict one from earlier ones.
         value = b"%02d: %04d hPa, wind %03d" % (
             station, wind.randrange(9000), wind.randrange(1000),
         )  # fmt: skip
@@ -785,7 +785,7 @@ def delays(run: Run) -> Iterator[float | None]:
 
 
 def spent(run: Run) -> tuple[tuple[float, float], ...]:
-    """Return the kilobytes on the wire so far, a point for each second."""
+    """Return the cumulative kilobytes on the wire, with one point per second."""
     total, points = 0, [(0.0, 0.0)]
     for entry in run.journal.of("sent"):
         total += len(entry.data) + HEADER_BYTES
@@ -816,7 +816,7 @@ def _seeds(case: Case) -> list[int]:
     return list(seeds_of(case.seed, case["runs"]))
 
 
-# Questions 6.1 to 6.4: about the student's own capture, which is made again here.
+# Questions 6.1 to 6.4: about the student's own capture, which is rebuilt here.
 
 FILE_BYTES = 1_000_000
 

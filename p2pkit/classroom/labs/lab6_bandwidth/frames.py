@@ -1,4 +1,4 @@
-"""Frames: captures that are the same for the same seed, made without a network."""
+"""Synthetic packet captures, reproducible from a seed and built without a network."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ from p2pkit.observe.capture.tapped import (
 from p2pkit.protocols import Kademlia
 from p2pkit.sim import Simulation
 
-# Nodes of the Mainline DHT talk in virtual time, and one file of messages crosses a TCP
-# connection. What they send is put into the frames that a tap on their sockets would
-# have noted.
+# Mainline DHT nodes exchange datagrams in virtual time, and one sequence of messages
+# crosses a TCP connection. The traffic is wrapped in the frames that a tap on their
+# sockets would have recorded.
 
 TALK_S = 20.0
 
 MOST_MESSAGES = 9
 
 PAD_BYTES = 60
-"""Shortest frame of a real Ethernet, without its checksum: shorter ones are padded."""
+"""Minimum size of an Ethernet frame without its checksum; shorter ones are padded."""
 
 
 class Built(NamedTuple):
@@ -67,11 +67,11 @@ class _Datagrams:
         raise NotImplementedError
 
     def lost(self, node: Any, peer: Address, data: bytes, reason: str) -> None:
-        """Do nothing: what gets lost was on the wire all the same."""
+        """Do nothing: a lost datagram was already recorded when it was sent."""
 
 
 def address_of(number: int, seed: int) -> Address:
-    """Return where a node of a capture is; the net follows from the seed."""
+    """Return the address of a node in a capture; the seed determines the subnet."""
     return f"127.{1 + seed % 250}.{number}.1", PORT
 
 
@@ -94,7 +94,7 @@ def dht_frames(nodes: int, seed: int) -> list[Built]:
 
 
 def stream_messages(rng: Rng) -> list[bytes]:
-    """Return some messages of very different lengths, an empty one among them."""
+    """Return messages of widely varying lengths, including an empty one."""
     lengths = [0, 1, rng.randint(1500, 6000)]
     lengths += [rng.randint(2, 900) for _ in range(MOST_MESSAGES - len(lengths))]
     rng.shuffle(lengths)
@@ -102,12 +102,12 @@ def stream_messages(rng: Rng) -> list[bytes]:
 
 
 def framed(messages: list[bytes]) -> bytes:
-    """Return messages as they are on a stream, each behind its length in four bytes."""
+    """Return the messages as a stream, each with a four-byte length prefix."""
     return b"".join(len(one).to_bytes(4, "big") + one for one in messages)
 
 
 def stream_frames(source: Address, target: Address, data: bytes) -> Iterator[Built]:
-    """Yield the segments of a connection that carries some bytes one way."""
+    """Yield the segments of a TCP connection that carries `data` in one direction."""
     stream = Stream(is_begun=False)
     client: Address = (source[0], CLIENT_PORT)
     said = [*opening(client, target)]
@@ -126,22 +126,21 @@ def stream_frames(source: Address, target: Address, data: bytes) -> Iterator[Bui
 def own_capture(parameters: Any) -> list[bytes]:
     """Return the frames of your own capture, in order: datagrams, then a stream.
 
-    They are the same each time, for your seed is one of your parameters.
-
-    `parameters`: ``lab.parameters``.
+    Pass ``lab.parameters``. They include your seed, so the frames are the same on every
+    call.
     """
     return [one.frame for one in capture(parameters.dht_nodes, parameters.seed)]
 
 
 def capture(nodes: int, seed: int) -> list[Built]:
-    """Return the frames of a capture of so many nodes."""
+    """Return the frames of a capture with the given number of DHT nodes."""
     data = framed(stream_messages(seeded(seed, "stream")))
     ends = address_of(0, seed), address_of(1, seed)
     return [*dht_frames(nodes, seed), *stream_frames(*ends, data)]
 
 
 def with_options(built: Built, rng: Rng) -> Built:
-    """Return a frame whose IP header has options, which are rare and allowed."""
+    """Return the frame with IP options added, which are rare but valid."""
     (frame, parts), words = built, rng.randint(1, 10)
     head, inside = bytearray(frame[14:34]), frame[34:]
     head[0] = 0x40 | 5 + words
@@ -151,7 +150,7 @@ def with_options(built: Built, rng: Rng) -> Built:
 
 
 def with_tcp_options(built: Built, rng: Rng) -> Built:
-    """Return a TCP frame whose header has some more words of options."""
+    """Return the TCP frame with additional option words in its header."""
     (frame, parts), extra = built, 4 * rng.randint(1, 5)
     end, transport = 34 + parts["transport"], parts["transport"] + extra
     head = bytearray(frame[:end])
@@ -162,7 +161,7 @@ def with_tcp_options(built: Built, rng: Rng) -> Built:
 
 
 def padded(built: Built, rng: Rng) -> Built:
-    """Return a frame with bytes behind its packet, as Ethernet fills short ones up."""
+    """Return the frame with trailing padding, as Ethernet adds to short frames."""
     frame, parts = built
     extra = max(PAD_BYTES - len(frame), rng.randint(1, 9))
     return Built(frame + b"\xee" * extra, parts | {"ethernet": 14 + extra})

@@ -1,4 +1,4 @@
-"""What the stations of lab 6 say to each other, and what they are given."""
+"""Messages, settings and the baseline protocol of lab 6."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from p2pkit.harness import ProtocolSpec, Run
 
 SUMMARY_BYTES = 8
 MAX_STATIONS = 64
-"""Stations of one network; all their readings in one message fit a datagram."""
+"""Maximum stations per network, so that all their readings fit in one datagram."""
 
 HEADER_BYTES = 14 + 20 + 8
-"""Ethernet, IPv4 and UDP around each datagram."""
+"""Size of the Ethernet, IPv4 and UDP headers of each datagram."""
 
 Station = Annotated[int, Meta(ge=0, lt=MAX_STATIONS)]
 Version = Annotated[int, Meta(ge=1, lt=1 << 32)]
@@ -26,19 +26,19 @@ Named = tuple[Station, Version]
 
 
 class Readings(Message, frozen=True):
-    """Readings: of each the station it is from, its version, and its value."""
+    """A batch of readings, each as (station, version, value)."""
 
     items: Annotated[tuple[Item, ...], Meta(max_length=MAX_STATIONS)]
 
 
 class Digest(Message, frozen=True):
-    """A hash of all that I hold: if yours is the same, we hold the same."""
+    """A hash of all of the sender's readings: equal hashes mean equal state."""
 
     summary: Annotated[bytes, Meta(min_length=SUMMARY_BYTES, max_length=SUMMARY_BYTES)]
 
 
 class Versions(Message, frozen=True):
-    """Which version I hold of each station's reading, sorted by station."""
+    """The version that the sender holds of each reading, sorted by station."""
 
     held: Annotated[tuple[Named, ...], Meta(max_length=MAX_STATIONS)]
 
@@ -46,7 +46,7 @@ class Versions(Message, frozen=True):
 class Config(Settings, frozen=True, kw_only=True):
     """Settings of a station."""
 
-    # Seconds between two times that a station speaks unasked
+    # Seconds between a station's periodic messages
     period_s: Annotated[float, Meta(gt=0.0)] = 1.0
 
 
@@ -72,21 +72,21 @@ class Chatty:
         self.board: dict[int, tuple[int, bytes]] = {}
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
-        """Keep the contacts as the view, and start at a random point of a period."""
+        """Store the contacts as the view, and start at a random point of a period."""
         self.view = tuple(contacts)
         self.ctx.after(self.ctx.rng.random() * self.config.period_s, self.on_period)
 
     def measure(self, station: int, value: bytes) -> None:
-        """Take up a new value of our own."""
+        """Record a new local measurement, with the next version number."""
         version, _ = self.board.get(station, (0, b""))
         self.board[station] = version + 1, value
 
     def holds(self, station: int) -> bytes:
-        """Return the newest value we have of a station; nothing if there is none."""
+        """Return the newest value held for a station, or empty bytes if none."""
         return self.board.get(station, (0, b""))[1]
 
     def receive(self, sender: Address, message: Any) -> None:
-        """Take in what is newer than what we have."""
+        """Merge the readings of a received message."""
         if isinstance(message, Readings):
             self.take_in(message.items)
 
@@ -98,7 +98,7 @@ class Chatty:
         self.ctx.after(self.config.period_s, self.on_period)
 
     def take_in(self, items: Sequence[Item]) -> list[int]:
-        """Keep what is newer; return whose readings those are."""
+        """Store the readings that are newer than ours; return their stations."""
         newer = []
         for station, version, value in items:
             if version > self.board.get(station, (0, b""))[0]:
@@ -116,7 +116,7 @@ def readings_of(
 
 
 def versions_of(board: dict[int, tuple[int, bytes]]) -> Versions:
-    """Return a message that says which versions are on a board.
+    """Return a message that lists the versions on a board.
 
     Examples
     --------
@@ -141,11 +141,11 @@ def summary_of(board: dict[int, tuple[int, bytes]]) -> bytes:
 
 
 class Parameters(Settings, frozen=True, kw_only=True):
-    """What differs from student to student."""
+    """The parameters that differ per student."""
 
-    dht_nodes: int  # nodes of the network that your capture is from
-    mtu: int  # bytes of the longest IP packet on your link
-    # Stations of the network that you make thrifty, and peers of each
+    dht_nodes: int  # DHT nodes in your capture
+    mtu: int  # maximum IP packet size on your link, in bytes
+    # Stations in the network that runs your `Thrifty`, and peers per station
     nodes: int
     degree: int
     seed: int  # of your capture and of your own run

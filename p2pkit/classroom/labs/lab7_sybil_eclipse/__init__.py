@@ -1,4 +1,4 @@
-"""Lab 7, Sybil and Eclipse: make a value vanish, and see to it that none does."""
+"""Lab 7, Sybil and eclipse attacks: censor a value, then defend against that."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ __all__ = [
     "Pong", "Read", "Store", "Town", "id_at", "key_of", "make_id", "net_of",
     "own_town", "who_could_read",
 ]  # fmt: skip
-# Not `open`: whoever imports all must not lose Python's own.
+# `open` is left out so that `import *` does not shadow the built-in.
 
 LAB = Lab(
     slug="lab7_sybil_eclipse",
@@ -49,12 +49,12 @@ open = opening(__name__)
 
 
 def own_town(parameters: Parameters) -> Town:
-    """Return your own town, before anybody attacks it: its `key`, its `ids`."""
+    """Return your own network before any attack, with its `key` and its `ids`."""
     return peaceful(parameters.nodes, parameters.seed)
 
 
 def who_could_read(run: Run, parameters: Parameters) -> Drawn:
-    """Draw who asked whom about the key in your own run, and who could read it."""
+    """Draw the lookups for the key in your run, and which nodes could read it."""
     town = own_town(parameters)
     ids = run.scenario.ids or town.ids
     town = Town(town.value, town.places, ids, town.honest)
