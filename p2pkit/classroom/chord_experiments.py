@@ -1,8 +1,9 @@
-"""Chord's published tables, measured again on the listing, with any parameters.
+"""Reproduce the Chord paper's experiments on our implementation, with any parameters.
 
-Each function takes sizes and a seed and returns plain rows. Rings too large to join
-one by one are placed with the tables of a ring at rest; every lookup is the listing's
-own, in virtual time. What is about load needs no messages, only ids.
+Each function takes sizes and a seed and returns plain rows. Rings too large to join one
+by one start with converged routing tables; every lookup runs the real protocol code in
+virtual time. The load experiments need only ids, not messages.
+
 Source: I. Stoica et al., "Chord", SIGCOMM 2001 and ToN 2003, section 6 of both.
 """
 
@@ -37,13 +38,13 @@ from p2pkit.protocols.chord.member import place_all
 from p2pkit.sim import SimNode
 
 LIMIT_S = 300.0
-"""Virtual seconds after which a lookup counts as lost."""
+"""Virtual seconds after which a lookup counts as failed."""
 
 
 class PlacedRing(SmallNetwork):
-    """A ring at rest in virtual time, and what its lookups said when they ended.
+    """A converged ring in virtual time, which records the result of each lookup.
 
-    Ids are random here, for there are not enough addresses to hash.
+    Ids are random here, because there are not enough addresses to hash.
     """
 
     def __init__(
@@ -54,10 +55,10 @@ class PlacedRing(SmallNetwork):
         self.rng = seeded(seed, "ring")
         place_all([node.protocol for node in self.nodes])
         self._last: Finished | None = None
-        self._ids: list[int] = []  # of the alive, sorted, once needed
+        self._ids: list[int] = []  # sorted ids of live nodes, computed lazily
 
     def kill(self, share: float) -> None:
-        """Let a share of the nodes, 0 to 1, die at once; nobody has noticed yet."""
+        """Crash a fraction of the nodes, 0 to 1, before any other node notices."""
         for node in self.rng.sample(self.nodes, round(share * len(self.nodes))):
             node.kill()
         self.nodes = [node for node in self.nodes if node.state != "dead"]
@@ -66,16 +67,16 @@ class PlacedRing(SmallNetwork):
     def look_up(self, key: int, start: SimNode | None = None) -> dict[str, Any]:
         """Look a key up; return its `hops`, `timeouts` and whether it was `right`.
 
-        `hops` counts every way from a node to the next, the last one included, from
-        the node before the key to its owner. Without a `start` any node asks.
+        `hops` counts every node-to-node step, including the last one from the key's
+        predecessor to its owner. Without `start`, a random node performs the lookup.
 
-        In the paper (ToN 2003, figure 5) nobody asks whether a key is its own: an owner
-        that looks it up goes all the way around to the node before itself, and back.
-        Ours would say so at once. So that all is counted as there, a position that
-        looks its own key up has forgotten, as long as that lasts, whom it follows.
+        In the paper (ToN 2003, figure 5) a node never checks whether it owns the key:
+        an owner's lookup goes all the way around the ring to its predecessor, and back.
+        Our implementation would answer immediately. To count hops as the paper does, a
+        position that looks up its own key has its predecessor cleared temporarily.
         """
         own, node = self.owner(key), start or self.rng.choice(self.nodes)
-        # With several positions the asker is another one, which sends a message.
+        # With several positions, another one starts the lookup and sends a message.
         places = node.protocol.positions
         ours = [one for one in places if len(places) == 1 and one.me.id == own]
         before = [one.predecessor for one in ours]
@@ -90,21 +91,21 @@ class PlacedRing(SmallNetwork):
             found = None
         steps = self._last.steps if self._last is not None else ()
         return {
-            # Nobody sends a message to itself, but it is the last hop all the same.
+            # A node sends no message to itself, but that still counts as the last hop.
             "hops": hops(self._last) + len(ours) if self._last is not None else 0,
             "timeouts": sum(step.outcome != "answered" for step in steps),
             "right": found == own,
         }
 
     def owner(self, key: int) -> int:
-        """Return the id of the alive position that owns a key, by brute force."""
+        """Return the id of the live position that owns a key, by brute force."""
         if not self._ids:
             places = (one for node in self.nodes for one in node.protocol.positions)
             self._ids = sorted(one.me.id for one in places)
         return self._ids[bisect_left(self._ids, key) % len(self._ids)]
 
     def saw(self, record: Record) -> None:
-        """Keep how the last lookup ended."""
+        """Record the result of the latest lookup; raise if a node crashed."""
         if isinstance(record.event, Crashed):
             raise InvariantViolated(record.event.traceback)
         if isinstance(record.event, Finished):
@@ -116,10 +117,10 @@ def path_length(
 ) -> list[dict[str, Any]]:
     """Measure how many hops lookups take on rings of these sizes.
 
-    A path length here is the mean of `hops` over keys and askers drawn at random, the
-    last hop counted and the owner among those who ask: half of log2 N to the node
-    before the key, and one more. Settings are Chord's. The paper's first table has no
-    successor list to help: ``successors=1``.
+    The path length is the mean of `hops` over random keys and start nodes (the owner
+    included), counting the last hop: half of log2 N to reach the key's predecessor,
+    plus one. `settings` are Chord's. The paper's first table uses no successor list:
+    pass ``successors=1``.
     """
     rows = []
     for nodes in sizes:
@@ -147,9 +148,9 @@ def failures(
 
 
 def load(nodes: int, keys: int, seed: int, virtual_nodes: int = 1) -> dict[str, float]:
-    """Return how unevenly keys lie on nodes, as multiples of the mean.
+    """Return the distribution of keys per node, as multiples of the mean.
 
-    They are `p1`, `median`, `p99` and `max` over the nodes, of keys a node.
+    The result has the `p1`, `median`, `p99` and `max` over all nodes.
     """
     rng, owner = seeded(seed, "load", virtual_nodes), dict[int, int]()
     for node in range(nodes):
@@ -197,18 +198,18 @@ def _look_up_many(ring: PlacedRing, lookups: int) -> dict[str, float]:
     }
 
 
-# Lookups while nodes come and go: Chord's churn experiment, on either carrier.
+# Lookups under churn: the Chord paper's experiment, on either backend.
 #
 # Source: I. Stoica et al., "Chord", ToN 2003, section 6.4: 1000 nodes, stabilizing
-# every 15 to 45 s, one lookup a second, 0.05 to 0.4 joins and leaves a second. Time-
-# outs rise from 0.05 to 0.46 a lookup, and of 10,000 lookups 0 to about 15 fail.
+# every 15 to 45 s, one lookup per second, 0.05 to 0.4 joins and leaves per second.
+# Timeouts rise from 0.05 to 0.46 per lookup, and 0 to about 15 of 10,000 lookups fail.
 
 AWAY = 0.1
-"""Share of its life that a node is away, if only a rate is given; ours."""
+"""Fraction of the time that a node is offline if only a rate is given; our choice."""
 
 
 def churn_at(rate_hz: float, nodes: int) -> Churn:
-    """Return exponential lifetimes by which `rate_hz` nodes go each second."""
+    """Return exponential churn in which `rate_hz` nodes leave per second."""
     life_s = nodes / rate_hz
     return Churn(
         session=Memoryless(mean_s=(1 - AWAY) * life_s),
@@ -227,14 +228,14 @@ def churn_run(
     processes: int | None = None,
     **settings: Any,
 ) -> dict[str, float]:
-    """Look keys up while nodes come and go, and all are alive at first.
+    """Measure lookups under churn, starting with all nodes alive.
 
-    There are `lookups_hz` lookups a second for so many `seconds`, which are real ones
-    on a real `carrier`. Nodes `leave` with a goodbye as in the paper, or just die. The
-    paper's settings of Chord are ``stabilize_s=30, successors=20``.
+    Lookups run at `lookups_hz` for `seconds`, in real time on a real `carrier`. With
+    `leave`, nodes depart gracefully as in the paper; otherwise they crash. The paper's
+    Chord settings are ``stabilize_s=30, successors=20``.
 
-    Returned are `lookups`, `failed_per_10k` (no answer, or not the owner among those
-    alive), `timeouts` and `hops` a lookup, `went` and `came`.
+    Returns `lookups`, `failed_per_10k` (no answer, or not the live owner), `timeouts`
+    and `hops` per lookup, `went` (departures) and `came` (rejoins).
     """
     rng, seen, every_s = seeded(seed, "churn"), Counter[str](), 1.0 / lookups_hz
     with Cluster(
@@ -282,7 +283,7 @@ def _look_up_among_alive(cluster: Cluster, rng: Any, seen: Counter[str]) -> None
 def _let_change(
     cluster: Cluster, change: Change, leave: bool, seen: Counter[str]
 ) -> None:
-    """Let a node go or come back, if it is there or gone; two always stay."""
+    """Stop a live node or restart a dead one; at least two nodes stay alive."""
     state = cluster[change.node].state
     if change.what == KILL:
         if state == "alive" and len(cluster.alive) > 2:

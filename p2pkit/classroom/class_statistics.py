@@ -1,6 +1,6 @@
-"""Class statistics: what a whole class earned, and where it stumbled.
+"""Class statistics: the points of a whole class, and its most common failures.
 
-What grading wrote as ``grades.json`` becomes tables, for the instructor's notebook.
+Turns the grader's ``grades.json`` into tables for the instructor's notebook.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 def grades(path: str | Path) -> list[Result]:
     """Return the results of a class from ``grades.json``.
 
-    Raises `LabError` if there is no such file, or it is none of ours.
+    Raises `LabError` if there is no such file, or it is malformed.
     """
     try:
         return msgspec.json.decode(Path(path).read_bytes(), type=list[Result])
@@ -54,16 +54,17 @@ def of_lab(results: Sequence[Result], slug: str) -> list[Result]:
 
 
 def sources_of(places: Sequence[str | Path], slug: str) -> dict[str, str]:
-    """Return the code that each student handed in, as far as it can be read.
+    """Return each student's submitted code, skipping unreadable files.
 
-    `places`: folders with submissions, as `p2pkit grade` takes them; missing ones are
-    empty. `slug`: of which lab.
+    `places`: folders with submissions, as for `p2pkit grade`; missing ones count as
+    empty. `slug`: the lab.
     """
     sources: dict[str, str] = {}
     for place in places:
         for one in submissions.found([Path(place)], [slug])[0]:
             if one.student not in sources:
-                with suppress(notebooks.Unreadable):  # the report of grading says why
+                # The grading report gives the reason
+                with suppress(notebooks.Unreadable):
                     notebook = notebooks.notebook(notebooks.content(one.path))
                     sources[one.student] = module_text(export(notebook))
     return sources
@@ -72,10 +73,10 @@ def sources_of(places: Sequence[str | Path], slug: str) -> dict[str, str]:
 def sample_class(
     course: str | Path = "labs", slug: str = "lab1_gossip"
 ) -> list[Result]:
-    """Return a class made of a lab's wrong answers, each handed in by one student.
+    """Return a fake class in which each student submits one of a lab's wrong answers.
 
-    It shows what the statistics say before there is a class. Nothing is run: a wrong
-    answer's file says what it loses.
+    It previews the statistics before there are real submissions. Nothing is run: each
+    wrong answer's file lists the points that it loses.
     """
     wrong, lab = Course(course).wrong_paths(slug), find(slug)
     results = []
@@ -94,9 +95,9 @@ def sample_class(
 
 
 def points(results: Sequence[Result]) -> pd.DataFrame:
-    """Return a row a submission: the points at each check, and their sum.
+    """Return one row per submission, with the points of each check and their sum.
 
-    What could not be graded has no points; a zero would say that it was.
+    An ungraded submission has no total, since a zero would imply that it was graded.
     """
     rows: list[dict[str, Any]] = [
         {
@@ -110,7 +111,7 @@ def points(results: Sequence[Result]) -> pd.DataFrame:
 
 
 def by_check(results: Sequence[Result]) -> pd.DataFrame:
-    """Return a row a check: the share earned, and how many earned all or none."""
+    """Return one row per check: the mean score, and the full and zero counts."""
     found: defaultdict[tuple[str, str], list[CheckResult]] = defaultdict(list)
     for one in results:
         for check in one.checks:
@@ -129,9 +130,9 @@ def by_check(results: Sequence[Result]) -> pd.DataFrame:
 
 
 def common_failures(results: Sequence[Result], most: int = 10) -> pd.DataFrame:
-    """Return what failed most often: a property, or where there is none its check.
+    """Return the most frequently failed properties, or checks if they have none.
 
-    A check that waits for an earlier one says nothing of its own, and is left out.
+    A check that was skipped because an earlier one failed is left out.
     """
     counts: Counter[tuple[str, str, str]] = Counter()
     for one in results:

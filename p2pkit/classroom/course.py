@@ -33,7 +33,7 @@ LECTURES = "lectures"
 """The folder of the student's copies."""
 
 RECORD = ".copied"
-"""In a folder that `update` writes: each file as it was written, to detect edits."""
+"""Subfolder in which `update` keeps a copy of each file, to detect edits."""
 
 LINK = re.compile(r"(?<=\]\()(?![a-z]+:)[^)#\s]+")
 _CHECK = re.compile(r"\n*<!-- check\n.*?-->", re.DOTALL)
@@ -66,7 +66,7 @@ def without_checks(notebook: dict[str, Any]) -> dict[str, Any]:
 
 
 def relinked(text: str, old: str, new: str, moved: Mapping[str, str]) -> str:
-    """Return Markdown that moves from path `old` to `new`, with working links.
+    """Rewrite the links of a Markdown file that moves from path `old` to `new`.
 
     `moved` maps the old paths of other files to their new ones.
     """

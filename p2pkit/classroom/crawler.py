@@ -22,16 +22,16 @@ if TYPE_CHECKING:
     import networkx as nx
 
 Ask = Callable[[Address], Iterable[Address]]
-"""Asks a peer who its neighbors are; raises a `P2PError` if it does not answer."""
+"""A function that queries a peer for its neighbors; raises `P2PError` on no reply."""
 
 
 @dataclass(frozen=True)
 class Crawl:
-    """What a crawl has seen."""
+    """The result of a crawl."""
 
-    answers: dict[Address, tuple[Address, ...]]  # who answered, and whom it named
-    silent: tuple[Address, ...]  # who was asked and did not answer
-    named: tuple[Address, ...]  # by anybody, those that answered included
+    answers: dict[Address, tuple[Address, ...]]  # neighbors of each responding peer
+    silent: tuple[Address, ...]  # queried peers that did not respond
+    named: tuple[Address, ...]  # all discovered peers, including responders
 
     def size(self) -> float:
         """Estimate the number of peers, including undiscovered ones.
@@ -48,7 +48,7 @@ class Crawl:
         .. [1] D. Horvitz, D. Thompson, "A generalization of sampling without
            replacement from a finite universe", JASA 47 (1952).
         .. [2] L. Wang, J. Kangasharju, "Measuring large-scale distributed systems:
-           case of BitTorrent Mainline DHT", P2P 2013, who correct a crawl likewise.
+           case of BitTorrent Mainline DHT", P2P 2013, who correct a crawl similarly.
 
         Examples
         --------
@@ -56,7 +56,7 @@ class Crawl:
         >>> Crawl(star, (), (*star, *star[("hub", 1)])).size()
         10.0
         """
-        _, *others = self.answers.values()  # the first was not named, but given
+        _, *others = self.answers.values()  # the first was given, not discovered
         told = [len(named) for named in others if named]
         if not told:
             return float(len(self.named))
@@ -118,7 +118,7 @@ def crawl(
 
 
 def _odds(chance: float, links: int) -> float:
-    """Return how likely it is that a peer with so many links is named."""
+    """Return the probability that a peer of degree `links` is discovered."""
     return -math.expm1(links * math.log1p(-chance)) if chance < 1 else 1.0
 
 

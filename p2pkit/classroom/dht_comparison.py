@@ -23,15 +23,15 @@ if TYPE_CHECKING:
 
 ROUND_TRIP_MS = 20.0
 SETTLE_S = 60.0
-"""Virtual seconds after the last join in which tables are filled, and not measured."""
+"""Virtual seconds after the last join for routing tables to fill; not measured."""
 
 
 def same_work(
     protocols: Iterable[type[Any]], seeds: Iterable[int], **conditions: Any
 ) -> list[dict[str, Any]]:
-    """Let each protocol do the same with every seed; a row for each run.
+    """Run the same workload on each protocol with each seed; one row per run.
 
-    See `one_run` for the conditions and for what a row has; `dht` names the protocol.
+    See `one_run` for the conditions and the columns; `dht` names the protocol.
     """
 
     def one(case: tuple[type[Any], int]) -> dict[str, Any]:
@@ -50,30 +50,30 @@ def one_run(
     upkeep_s: float = 600.0,
     settings: Mapping[str, Mapping[str, Any]] | None = None,
 ) -> dict[str, Any]:
-    """Run one network: rest, put values, let nodes die, look up and get.
+    """Run one network: idle, store values, crash nodes, then look up and get.
 
     Parameters
     ----------
     protocol : type
         The DHT.
     seed : int
-        The random seed; which nodes die and ask is the same for each protocol.
+        The random seed; the same nodes crash and query for each protocol.
     nodes, lookups : int
-        How many; as many values are put, got, and random keys looked up.
+        The number of nodes, and the number each of puts, gets and random lookups.
     dead : float
         Share of the nodes, 0 to 1, that crash before the first lookup.
     upkeep_s : float
-        Virtual seconds over which upkeep is measured without any lookups.
+        Virtual seconds over which maintenance is measured without any lookups.
     settings : mapping, optional
         Settings by the name of the protocol, such as ``{"Chord": {"replicas": 8}}``.
 
     Returns
     -------
     dict
-        `contacts` a node knows; `upkeep_bytes` that a node sends a second at rest; for
-        a lookup `round_trips` (median), and `messages` and `bytes`, what the originator
-        sends and receives meanwhile, which in iterative lookups is all there is;
-        `found`, the share of values that were got, and `get_round_trips` (median).
+        `contacts` per node; `upkeep_bytes` that an idle node sends per second; per
+        lookup, `round_trips` (median), and `messages` and `bytes` that the originator
+        sends and receives, which is all the traffic of an iterative lookup;
+        `found`, the share of values retrieved, and `get_round_trips` (median).
     """
     from p2pkit.cluster import Cluster
 
@@ -103,10 +103,10 @@ def one_run(
 def _look_up(cluster: Cluster, rng: Any, lookups: int) -> dict[str, float]:
     costs = []
     for _ in range(lookups):
-        # Ids of both have 160 bits, so the same seed asks for the same keys.
+        # Both DHTs have 160-bit ids, so the same seed looks up the same keys.
         key, node = rng.getrandbits(160), rng.choice(cluster.alive)
         before = _talked(node)
-        with suppress(P2PError):  # its time and its messages count all the same
+        with suppress(P2PError):  # a failed lookup's time and messages still count
             node.lookup(key)
         costs.append(
             [now - then for now, then in zip(_talked(node), before, strict=True)]
@@ -137,7 +137,7 @@ def _contacts(cluster: Cluster) -> list[int]:
 
 
 def _talked(node: Any) -> tuple[int, int]:
-    """Return how many messages, and bytes of them, a node sent or received so far."""
+    """Return the total messages and bytes that a node has sent and received."""
     counters = node.counters
     sent, received = _sum(counters.sent), _sum(counters.received)
     return sent[0] + received[0], sent[1] + received[1]

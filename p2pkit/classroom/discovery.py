@@ -1,9 +1,9 @@
-"""Five ways to find other nodes, compared: what each costs, whom it names, who is dead.
+"""Five peer discovery methods, compared by cost, bias and share of dead addresses.
 
-A way is a function of a network that returns addresses. The first three are those of
-Gnutella: the entrance that everybody knows, the cache from last time, and asking who is
-there whom else they know. The fourth looks an application's name up in a DHT, where its
-nodes have announced themselves. The last follows random walks in a Cyclon overlay.
+A method is a function from a network to a list of addresses. The first three are
+Gnutella's: a well-known bootstrap node, the host cache from the last session, and peer
+exchange with a live node. The fourth looks up an application's key in a DHT, where its
+nodes have announced themselves. The last uses random walks in a Cyclon overlay.
 """
 
 from __future__ import annotations
@@ -25,18 +25,18 @@ APPLICATION = 0xD15C0 << 128
 """The key in the DHT under which all nodes of an application announce themselves."""
 
 ENTRANCE, NEWCOMER = 0, 1
-"""Nodes of the network of ultrapeers: who names others, and who asks."""
+"""Indices of the bootstrap node and the querying node in the ultrapeer network."""
 
 Found = list[Address]
 
 
 def ultrapeers(nodes: int, seed: int) -> Cluster:
-    """Return ultrapeers and leaves that came in through one bootstrap node."""
+    """Return a network of ultrapeers and leaves that joined via one bootstrap node."""
     cluster = at_rest(Supernodes, 1, seed, upkeep_s=5.0)
     cluster[ENTRANCE].take_role("bootstrap")
     cluster.add(nodes)
     cluster.advance(30)
-    cluster[NEWCOMER].take_role("bootstrap")  # without links it may ask anybody
+    cluster[NEWCOMER].take_role("bootstrap")  # without links it may query any node
     cluster.advance(30)
     return cluster
 
@@ -50,7 +50,7 @@ def dht(nodes: int, seed: int) -> Cluster:
 
 
 def walks(nodes: int, seed: int) -> Cluster:
-    """Return a Cyclon overlay after a while of shuffling."""
+    """Return a Cyclon overlay after 60 seconds of shuffling."""
     cluster = at_rest(Cyclon, nodes, seed)
     cluster.advance(60)
     return cluster
@@ -63,12 +63,12 @@ def ask(cluster: Cluster, peer: Address) -> Found:
 
 
 def by_entrance(cluster: Cluster, rng: Any) -> Found:
-    """Ask the bootstrap node."""
+    """Query the bootstrap node."""
     return ask(cluster, cluster[ENTRANCE].address)
 
 
 def by_cache(cluster: Cluster, rng: Any) -> Found:
-    """Take ten addresses that a node has in its cache; no message is sent."""
+    """Sample ten addresses from a node's host cache; no message is sent."""
     node = rng.choice(cluster.alive[2:])
     hosts = [one.rpartition(":") for one in node.inspect()["hosts"]]
     some = rng.sample(hosts, min(10, len(hosts)))
@@ -76,19 +76,19 @@ def by_cache(cluster: Cluster, rng: Any) -> Found:
 
 
 def by_exchange(cluster: Cluster, rng: Any) -> Found:
-    """Ask one node that is there for ten of those it knows."""
+    """Query a random live node, and sample ten of its neighbors."""
     known = ask(cluster, rng.choice(cluster.alive[2:]).address)
     return rng.sample(known, min(10, len(known)))  # type: ignore[no-any-return]
 
 
 def by_dht(cluster: Cluster, rng: Any) -> Found:
-    """Look the application up."""
+    """Look up the application's key in the DHT."""
     found: Found = rng.choice(cluster.alive).get_peers(APPLICATION)
     return found
 
 
 def by_walk(cluster: Cluster, rng: Any) -> Found:
-    """Send ten walkers out."""
+    """Sample ten nodes by random walks."""
     found: Found = rng.choice(cluster.alive).sample(10)
     return found
 
@@ -134,7 +134,7 @@ def compare(
 
 
 def _use(cluster: Cluster, use: Any, rng: Any) -> list[dict[str, Any]]:
-    """Use a way once; return a row for each address."""
+    """Use a discovery method once; return one row per address."""
     by_address = {node.address: node for node in cluster}
     before = _messages(cluster)
     try:

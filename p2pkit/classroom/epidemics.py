@@ -1,8 +1,8 @@
-"""Epidemics: gossip in virtual time, one run a call, with any parameters.
+"""Epidemic experiments: gossip in virtual time, one run per call.
 
-Each function builds the nodes, lets the news run its course, and returns what came of
-it. A curve needs several seeds at each of its points: `repeat` does that.
-Show one in a notebook with ``listing("p2pkit.classroom.epidemics", "rumor")``.
+Each function builds the nodes, spreads a rumor, and returns the measurements. A curve
+needs several seeds at each point, which `repeat` provides. Show one in a notebook with
+``listing("p2pkit.classroom.epidemics", "rumor")``.
 """
 
 from __future__ import annotations
@@ -26,16 +26,16 @@ if TYPE_CHECKING:
 
 ROUND_S = 1.0
 LATENCY_S = 0.01
-"""On the way, both ways, a hundredth of a round: calls of a round do not overlap."""
+"""One-way latency: a hundredth of a round, so that exchanges rarely overlap."""
 
 AT_ONCE_S = 1e-7
-"""So short that exchanges follow one another, as atomic as the papers' are."""
+"""A latency so short that exchanges are effectively atomic, as in the papers."""
 
 NEWS = b"the news"
 
 
 class World(SmallNetwork):
-    """Nodes with a fixed view, which all others are in if no links are given."""
+    """Gossip nodes with fixed views: their neighbors in `links`, or else all nodes."""
 
     def __init__(
         self,
@@ -46,7 +46,7 @@ class World(SmallNetwork):
         latency_s: float = LATENCY_S,
         **settings: Any,
     ) -> None:
-        self.hot = self.heard = 0  # who tells the news, and who has heard it
+        self.hot = self.heard = 0  # counts of infective and of informed nodes
         if "round_s" in protocol.Config.__struct_fields__:
             settings.setdefault("round_s", ROUND_S)
         self.config = protocol.Config.of(**settings)
@@ -63,7 +63,7 @@ class World(SmallNetwork):
             node.protocol.bootstrap(places if links is None else tuple(view))
 
     def saw(self, record: Record) -> None:
-        """Keep a record, and count who heard and who still tells."""
+        """Store a record, and update the counts of informed and infective nodes."""
         super().saw(record)
         if isinstance(record.event, Learned):
             self.hot += 1
@@ -72,7 +72,7 @@ class World(SmallNetwork):
             self.hot -= 1
 
     def outcome(self) -> Epidemic:
-        """Return what became of the news."""
+        """Return the statistics of the rumor's spread."""
         names = {node.name for node in self.nodes}
         sent = total(node.counters for node in self.nodes)
         round_s = getattr(self.config, "round_s", LATENCY_S)
@@ -123,7 +123,7 @@ def naive(
 def end_game(
     seed: int, sites: int = 1000, unaware: float = 0.05, mode: str = "pull"
 ) -> float:
-    """Return what one more round leaves of a share that is `unaware`, 0 to 1."""
+    """Return the uninformed share after one round, from an initial share `unaware`."""
     world = World(Rumor, sites, seed, mode=mode, feedback=False, forget="never")
     aware = sites - round(unaware * sites)
     for node in seeded(seed, "aware").sample(world.nodes, aware):
@@ -159,9 +159,9 @@ def averaging(
 ) -> list[float]:
     """Average random numbers; return the variance of the estimates after each cycle.
 
-    One value more is returned, that of the beginning. `pairing` is one of pairwise
-    averaging, or ``"push-sum"``. A cycle is as many exchanges as there are sites: one
-    round, or two matchings.
+    The first value is the initial variance. `pairing` is a pairing mode of pairwise
+    averaging, or ``"push-sum"``. A cycle has one exchange per site: one round, or two
+    matchings.
     """
     protocol: Any = PushSum if pairing == "push-sum" else PairwiseAveraging
     if protocol is PairwiseAveraging:
@@ -188,11 +188,10 @@ def repeat(
 ) -> pd.DataFrame:
     """Repeat an experiment for every value of one condition and for every seed.
 
-    `one_run`: one of this module, such as `rumor`. `name`: the condition that varies.
-    `values`, `seeds`: its values, and the seeds: at least ten behind any curve.
-    `**conditions`: what stays the same. Returns pandas.DataFrame: a row a run: the
-    condition, the seed, and what came of it; of an `Epidemic` also `residue`, `traffic`
-    and `redundancy`.
+    `one_run`: an experiment such as `rumor`. `name`: the condition that varies.
+    `values`: its values. `seeds`: at least ten for a curve. `**conditions`: the fixed
+    conditions. Returns a DataFrame with one row per run: the condition, the seed and
+    the result; for an `Epidemic` also `residue`, `traffic` and `redundancy`.
     """
 
     def rows_of(seed: int, **conditions: Any) -> list[dict[str, Any]]:

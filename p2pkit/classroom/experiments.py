@@ -1,8 +1,8 @@
-"""Experiments: one line in a cell for many runs in virtual time.
+"""Experiments: run many simulations from one line in a notebook cell.
 
-A curve needs several seeds at each of its points. What a run is stands in `one_run`,
-which a notebook shows with ``listing("p2pkit.classroom.experiments", "one_run")``.
-Experiments with other protocols share what stands first: the network, and the table.
+A curve needs several seeds at each of its points. A single run is `one_run`, which a
+notebook shows with ``listing("p2pkit.classroom.experiments", "one_run")``. Experiments
+with other protocols share the network and table helpers at the top.
 """
 
 from __future__ import annotations
@@ -37,13 +37,13 @@ Result = TypeVar("Result")
 
 ID_BITS = 160
 SETTLE_S = 5.0
-"""Virtual seconds between the last join and the first lookup, to fill tables."""
+"""Virtual seconds from the last join to the first lookup, to fill routing tables."""
 
 
 class SmallNetwork:
     """Nodes of one protocol in virtual time, without a `Cluster` around them.
 
-    Thousands are built in a second. Names and addresses decide what is drawn at random,
+    Thousands are built in a second. Names and addresses seed the random draws,
     so each kind of experiment keeps its own `port` and `digits`.
     """
 
@@ -57,7 +57,7 @@ class SmallNetwork:
         port: int,
         digits: int = 1,
         latency_s: float = 0.01,
-        has_small_ids: bool = False,  # from 0; else the protocol chooses them
+        has_small_ids: bool = False,  # count from 0; else the protocol chooses
     ) -> None:
         self.records: list[Record] = []
         self.plan = Plan(link=Link(latency=Constant(latency_s)))
@@ -71,12 +71,12 @@ class SmallNetwork:
         ]  # fmt: skip
 
     def saw(self, record: Record) -> None:
-        """Keep what a node reports."""
+        """Store an event that a node emitted."""
         self.records.append(record)
 
 
 def _host(number: int, port: int) -> Address:
-    """Return a host of its own for each: some protocols take few peers from one."""
+    """Return a distinct IP address per node: some protocols limit peers per host."""
     return f"127.{1 + (number >> 16)}.{number >> 8 & 255}.{number & 255}", port
 
 
@@ -88,15 +88,15 @@ def at_rest(protocol: Any, nodes: int, seed: int, **settings: Any) -> Cluster:
 
 
 def data_frame(rows: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
-    """Return rows as a table of pandas."""
+    """Return rows as a pandas DataFrame."""
     table: pd.DataFrame = load("pandas", "view").DataFrame(list(rows))
     return table
 
 
-# Many runs: on all processors, and with a bar, if they take long.
+# Many runs: in parallel and with a progress bar, if they take long.
 
 HELP_S = 1.5
-"""Seconds of work from which helpers are started; until they are there, one passes."""
+"""Seconds of work above which workers are started; starting them takes a second."""
 
 _report: ContextVar[Callable[[float], None] | None] = ContextVar("report", default=None)
 
@@ -129,7 +129,7 @@ def each(run: Callable[[Case], Result], cases: Iterable[Case]) -> list[Result]:
                 report(len(found) / (len(found) + len(left)))
             took_s = perf_counter() - began_s
             to_come_s = took_s / max(len(found), 1) * len(left)
-            # A program that runs notebooks has several of them for its processors.
+            # No bar means a batch run, whose notebooks already use all processors.
             if not bar.disable and min(took_s, to_come_s) > HELP_S:
                 places, rest = zip(*left, strict=True)
                 for number, result in spread(run, rest):
@@ -143,9 +143,9 @@ def each(run: Callable[[Case], Result], cases: Iterable[Case]) -> list[Result]:
 
 
 def shown(cases: Iterable[Case]) -> tqdm[Case]:
-    """Return cases to go through here, with a bar if somebody waits and it takes long.
+    """Wrap cases in a progress bar, shown only for long, interactive runs.
 
-    For those that need what the ones before them have left.
+    Use it instead of `each` for cases that depend on earlier ones.
     """
     from tqdm.auto import tqdm
 
@@ -193,14 +193,14 @@ def sweep(
     values : iterable
         Its values.
     seeds : iterable of int
-        One run each; at least ten behind any curve.
+        One run each; at least ten for a curve.
     **conditions
-        What stays the same, such as ``nodes=64`` or ``link=Link(loss=0.1)``.
+        The fixed conditions, such as ``nodes=64`` or ``link=Link(loss=0.1)``.
 
     Returns
     -------
     pandas.DataFrame
-        A row a lookup, with the columns of `one_run`, and `name` and `seed`.
+        One row per lookup, with the columns of `one_run`, and `name` and `seed`.
     """
     return repeated(one_run, name, values, seeds, **conditions)
 
@@ -219,26 +219,26 @@ def one_run(
     Parameters
     ----------
     seed : int
-        Starts every generator.
+        The random seed.
     nodes, lookups : int
-        How many; each lookup begins at a random node that is alive.
+        Numbers of nodes and lookups; each lookup starts at a random live node.
     dead : float
-        Share of the nodes, 0 to 1, that die without goodbye just before.
+        Fraction of the nodes, 0 to 1, that crash just before the lookups.
     loss : float
-        Probability that a datagram is lost from then on, over the usual 10 ms.
+        Packet loss probability during the lookups, with the default 10 ms latency.
     link : Link, optional
-        What packets cross from then on, instead.
+        The network model during the lookups, instead of `loss`.
     **settings
         Settings of Kademlia, such as ``alpha=5``.
 
     Returns
     -------
     list of dict
-        A row a lookup: `took_ms`, `hops`, `asked` and `failed`, peers asked and those
-        of them that never answered, `sent`, and `exact`, whether it returned exactly
-        the k closest nodes alive. `sent` counts the datagrams with requests of this
-        kind that the asking node sent meanwhile: each of `asked`, those sent again,
-        and the few that its upkeep may have needed in that time.
+        One row per lookup: `took_ms`, `hops`, `asked` (peers queried), `failed`
+        (those that never replied), `sent`, and `exact` (whether it returned exactly
+        the k closest live nodes). `sent` counts the lookup requests that the node
+        sent during the lookup: one per queried peer, retransmissions, and the few
+        that its routing table maintenance may have needed.
     """
     rng = seeded(seed, "experiment")
     with Cluster(
@@ -253,7 +253,7 @@ def one_run(
 
 
 def _look_up(cluster: Cluster, node: Any, key: int) -> dict[str, Any]:
-    """Do one lookup, and compare what it found with the truth."""
+    """Run one lookup, and compare its result with the true k closest nodes."""
     before = _sent(node)
     found = [contact.id for contact in node.lookup(key)]
     sent = _sent(node) - before
@@ -265,6 +265,6 @@ def _look_up(cluster: Cluster, node: Any, key: int) -> dict[str, Any]:
 
 
 def _sent(node: Any) -> int:
-    """Return how many requests of lookups have left a node so far, as datagrams."""
+    """Return how many `FindNode` datagrams a node has sent so far."""
     tally = node.counters.sent.get("FindNode")
     return tally.messages if tally else 0

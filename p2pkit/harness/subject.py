@@ -448,11 +448,11 @@ class Examined(Protocol):
 
     @classmethod
     def _may_meet(cls, address: Address) -> None:
-        """Hook: register a node in the same run that runs another class."""
+        """Register a node of the same run that runs another class; a no-op here."""
 
     @classmethod
     def _running(cls) -> AbstractContextManager[None]:
-        """Hook: nodes created inside this context belong to one run."""
+        """Return a context in which all new nodes belong to one run."""
         return nullcontext()
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:

@@ -51,7 +51,7 @@ def nakamoto_probability(share: float, z: int) -> float:
 
 
 def double_spend_probability(share: float, z: int) -> float:
-    """Return the exact probability; the paper gives the `z` blocks their mean time.
+    """Return the exact probability; the paper assumes that `z` blocks take mean time.
 
     >>> round(double_spend_probability(0.1, 2), 3)
     0.056
@@ -87,7 +87,7 @@ def double_spend_rate(
 
 
 def selfish_revenue(share: float, gamma: float) -> float:
-    """Return a selfish pool's part of the chain; `gamma` of the others join it in ties.
+    """Return a selfish pool's share of blocks; `gamma` of the rest back it in ties.
 
     >>> round(selfish_revenue(0.4, 0.5), 3)
     0.526

@@ -1,4 +1,4 @@
-"""A crowd: nodes that have joined one overlay, each behind a line of its own."""
+"""A simulated overlay whose nodes each have their own upload bandwidth."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ JOIN_S = 3.0
 
 
 class Crowd:
-    """Nodes with these settings, whose lines carry `uploads` bytes a second."""
+    """Nodes with the given settings and upload rates (`uploads`, in bytes/s)."""
 
     def __init__(
         self, kind: type, configs: Sequence[Any], uploads: Sequence[float], seed: int
@@ -33,7 +33,7 @@ class Crowd:
             name = f"n{i:0{max(2, len(str(len(configs))))}}"
             self.nodes.append(self.sim.add(name, kind, addresses[i], config=config))
             self.nodes[i].protocol.bootstrap([addresses[rng.randrange(i // 2 + 1)]])
-            self.advance(0.5 / (i + 1))  # the more there are, the more can come at once
+            self.advance(0.5 / (i + 1))  # a larger overlay absorbs joins faster
         self.advance(JOIN_S)
         for upload in dict.fromkeys(uploads):
             alike = [x for x, y in zip(addresses, uploads, strict=True) if y == upload]
@@ -41,7 +41,7 @@ class Crowd:
         self._before = [_sent_bytes(one) for one in self.nodes]
 
     def advance(self, seconds: float) -> None:
-        """Let time pass; raise `InvariantViolated` if a node crashes."""
+        """Advance time; raise `InvariantViolated` if a node crashes."""
         seen = len(self.trace)
         self.sim.advance(seconds)
         for one in self.trace[seen:]:
@@ -49,13 +49,13 @@ class Crowd:
                 raise InvariantViolated(one.event.traceback)
 
     def events(self, kind: type[E]) -> list[tuple[float, str, E]]:
-        """Return when, where and what, of all events of a kind."""
+        """Return the time, node and event of all events of one class."""
         return [
             (x.at_s, x.node, x.event) for x in self.trace if isinstance(x.event, kind)
         ]
 
     def sent_bytes(self) -> list[int]:
-        """Return what each node has sent since all had joined, in all its messages."""
+        """Return the payload bytes that each node has sent since all nodes joined."""
         pairs = zip(self.nodes, self._before, strict=True)
         return [_sent_bytes(node) - before for node, before in pairs]
 

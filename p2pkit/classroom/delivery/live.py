@@ -1,4 +1,4 @@
-"""A live show: what the source pays, how late viewers are, and who stalls."""
+"""Live streaming experiments: source upload cost, viewer delay, and stalls."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ from p2pkit.protocols.streaming import (
 )
 
 FILLED = 0.99
-"""Share of a line that the show may fill: the rest is for framing and the overlay."""
+"""Share of a link that the stream may use; the rest is for framing and the overlay."""
 
 WARM_S = 4
-"""Seconds of a trailer in which trees grow; delays are those of the show after it."""
+"""Seconds of warm-up streaming in which trees form; not included in the results."""
 
 
 class Show(msgspec.Struct, frozen=True):
-    """What became of one show, at the viewers who stayed."""
+    """The measurements of one stream, at the viewers that did not fail."""
 
-    copies: float  # all bytes that the source sent, over those of the show
-    played: float  # share of the segments that came before their deadline
-    delay_s: float  # from the source until a segment can be played, on average
-    stalled: int  # viewers whose picture stood still at least once
-    leaves: int  # viewers who passed nothing on
+    copies: float  # bytes sent by the source, divided by the stream size
+    played: float  # share of the segments that arrived before their deadline
+    delay_s: float  # mean time from publication until a segment is playable
+    stalled: int  # viewers whose playback stalled at least once
+    leaves: int  # viewers that forwarded nothing
     trace: list[Record]
 
     def __repr__(self) -> str:
@@ -45,9 +45,9 @@ class Show(msgspec.Struct, frozen=True):
 
 
 def rate_bound(source: float, uploads: Sequence[float]) -> float:
-    """Return the bytes a second that no show can exceed on these lines.
+    """Return the maximum stream rate, in bytes/s, for these upload rates.
 
-    The source has to send each byte once, and what all get, all have to send.
+    The source has to send each byte once, and total upload must cover total download.
 
     References
     ----------
@@ -86,9 +86,9 @@ def show(
         The fault injected into a random viewer halfway: a crash, which closes its
         connections; or silence, as in a power failure.
     seed : int
-        Same seed, same run.
+        The random seed.
     **settings
-        Those of `StreamConfig`, such as ``way="trees"``.
+        Fields of `StreamConfig`, such as ``way="trees"``.
     """
     uploads = [3.0 * rate] * viewers if isinstance(viewers, int) else list(viewers)
     if len(uploads) <= bool(failure) or rate < 1 or seconds < 1:
@@ -137,11 +137,11 @@ def show(
 def near_bound(
     share: float, source: float, uploads: Sequence[float], **options: Any
 ) -> Show:
-    """Send a show at a share of `rate_bound`, from a source that uses all its line.
+    """Stream at a fraction of `rate_bound`, with the source using its full upload.
 
-    `options` are those of `show`. A short show can hide a lack of upload in its
-    deadline: the default of 120 seconds hides 5 % at most. Nodes have twelve
-    neighbors here, for among eight a viewer may find only weak ones.
+    `options` are those of `show`. In a short stream the playback deadline can hide an
+    upload deficit: at most 5% with the default of 120 seconds. Nodes have twelve
+    neighbors here, because with eight a viewer may get only slow ones.
     """
     rate = int(share * rate_bound(source, uploads))
     copies = min(max(1.0, 0.96 * source / rate), 64.0)

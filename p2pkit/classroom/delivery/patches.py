@@ -1,4 +1,4 @@
-"""A rollout: one patch for a fleet, by flood, by gossip, or by swarm."""
+"""Roll out one patch to a fleet of machines, by flooding, gossip or a swarm."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from p2pkit.protocols.hyparview.node import Flooded, Flooding
 from p2pkit.protocols.updates import Fetched, Updates, UpdatesConfig
 
 SIZE = 64_000
-"""Bytes of the patch, and what a line carries in a second: times scale with both."""
+"""Patch size in bytes, and link rate in bytes/s; times scale with their ratio."""
 
 LIMIT_S = 300
 ROUND_S = 0.5
 
 
 class Poll(Message, frozen=True):
-    """Send me the patch if you have it."""
+    """A request for the patch."""
 
 
 class Polling(Flooding):
@@ -34,7 +34,7 @@ class Polling(Flooding):
     patch = b""
 
     def publish(self, payload: bytes) -> bytes:
-        """Have the patch, and wait to be asked."""
+        """Store the patch, to serve it on request."""
         self.patch = payload
         return b""
 
@@ -44,7 +44,7 @@ class Polling(Flooding):
             self.node.links.send(views.choose(views.active), Poll())
 
     def receive(self, sender: Address, message: Poll | Flooded) -> None:
-        """Answer with what we have; after an empty answer, ask again later."""
+        """Answer a poll; after receiving an empty answer, poll again later."""
         if isinstance(message, Poll):
             self.node.links.send(sender, Flooded(b"", 1, self.patch))
         elif message.payload:
@@ -62,10 +62,10 @@ class Gossiper(HyParView):
 
 
 class Rollout(msgspec.Struct, frozen=True):
-    """What became of one rollout."""
+    """The measurements of one rollout."""
 
-    times_s: tuple[float, ...]  # when machines had the patch, in order; or infinity
-    copies: tuple[float, ...]  # what each node sent, in patches; the publisher first
+    times_s: tuple[float, ...]  # sorted arrival times; inf if it never arrived
+    copies: tuple[float, ...]  # copies sent by each node, publisher first
 
     def until_s(self, share: float = 0.99) -> float:
         """Return how long it took until a share of the machines had the patch."""
@@ -82,10 +82,10 @@ class Rollout(msgspec.Struct, frozen=True):
 def rollout(
     way: Literal["flood", "gossip", "swarm"], machines: int = 100, seed: int = 7
 ) -> Rollout:
-    """Get a patch to all machines, over lines that carry one copy of it a second.
+    """Deliver a patch to all machines, over links that carry one copy per second.
 
-    All ways use the same kind of overlay, with five neighbors each. A flood pushes the
-    patch to all neighbors; gossip pulls all of it from one; the swarm, `Updates`,
+    All methods use the same kind of overlay, with five neighbors each. A flood pushes
+    the patch to all neighbors; gossip pulls all of it from one; the swarm, `Updates`,
     floods a signed list of hashes and pulls blocks from all.
     """
     if way not in ("flood", "gossip", "swarm") or machines < 1:
@@ -112,9 +112,9 @@ def rollout(
 
 
 def rollback(machines: int = 20, *, versions: bool = True, seed: int = 7) -> int:
-    """Return how many machines go back to an old release that one of them replays.
+    """Return how many machines downgrade when one of them replays an old release.
 
-    All check the signature. Without `versions` they take whichever release came last.
+    All verify the signature. Without `versions` they accept whichever arrives last.
     """
     return replay(machines, seed, versions=versions)[0]
 
@@ -138,7 +138,7 @@ def replay(
 
 
 def _fleet(machines: int, seed: int) -> tuple[Crowd, Callable[[bytes], Any]]:
-    """Return machines that follow a publisher, and what has it release a patch."""
+    """Return machines that follow a publisher, and a function to release a patch."""
     secret, count = seeded(seed, "publisher").randbytes(32), machines + 1
     key = public_key(secret).hex()
     config = UpdatesConfig(key=key, follow=True, shuffle_s=2 * LIMIT_S)

@@ -1,8 +1,8 @@
 """Grading: from a platform's download to grades and feedback.
 
-- Whose work: ``downloads``, ``platforms``, ``register``, ``submissions``.
-- Which code: ``notebooks``, ``syntax``, ``restoring``, ``slicing``; ``parity`` is their
-  counterpart in the student's kernel.
+- Identifying students: ``downloads``, ``platforms``, ``register``, ``submissions``.
+- Extracting code: ``notebooks``, ``syntax``, ``restoring``, ``slicing``; ``parity`` is
+  their counterpart in the student's kernel.
 - Automatic points: ``grader``, ``results``, ``batch``; ``visible`` and ``confine``.
 - Final points: ``settings``, ``overrides``, ``gradebook``.
 - Output: ``folder``, ``feedback``, ``spreadsheets``, ``exports``, ``comparison``.

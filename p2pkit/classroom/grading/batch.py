@@ -1,7 +1,7 @@
-"""Grade many submissions in parallel, each in a process of its own.
+"""Grade many submissions in parallel, each in a separate process.
 
-What is graded is kept at once, so a batch that is killed goes on where it was; and
-whatever a submission does to the process that grades it, the others are graded.
+Each result is stored immediately, so a killed batch resumes where it stopped, and a
+submission that crashes its grading process does not affect the others.
 """
 
 from __future__ import annotations
@@ -32,32 +32,32 @@ from p2pkit.classroom.lab_files.release import Course
 from p2pkit.core import LabError
 
 SLOW_TO_LOAD = ("nbformat", "p2pkit.sim", "p2pkit.net")
-"""What grading loads when it needs it, loaded once for all submissions instead."""
+"""Modules that grading imports lazily; preloaded once for all submissions."""
 
 INTERRUPTED = 130
-"""Exit status of a grader that heard Ctrl-C: 128 and the signal's number."""
+"""Exit status of a grader interrupted by Ctrl-C: 128 plus the signal number."""
 
 LIMIT_S = 2400.0
-"""Seconds for one submission, all in; its checks have limits of their own."""
+"""Total time limit for one submission; its checks have their own limits."""
 
 
 class Task(msgspec.Struct, frozen=True):
-    """A submission to be graded, and all that is needed for it."""
+    """A submission to grade, with everything needed to grade it."""
 
-    submission: Submission  # which one
-    course: Path  # folder of the course
-    store: Path  # folder of the records
+    submission: Submission  # the file and its student
+    course: Path  # the course folder
+    store: Path  # the folder of stored results
     policy: Policy  # how to grade
     visible: bool = True  # whether to run its notebook with nbval as well
 
     def key(self, data: bytes) -> str:
-        """Return the digest of all that the grade of a file depends on."""
+        """Return a digest of everything that a file's grade depends on."""
         slug, team = self.submission.slug, self.submission.team
         return key_of(data, slug, Course(self.course), self.policy, team)
 
 
 class Outcome(msgspec.Struct, frozen=True):
-    """What came of a task, how long it took, and whether it was there before."""
+    """The result of a task, its duration, and whether it came from the cache."""
 
     submission: Submission
     record: Record
@@ -66,18 +66,18 @@ class Outcome(msgspec.Struct, frozen=True):
 
 
 def grade(task: Task, processor: int | None = None) -> Record:
-    """Grade one submission in this process, and keep what comes of it.
+    """Grade one submission in this process, and store the result.
 
-    A grader and its nodes talk in turns. On one processor that takes three quarters
-    of the time: on two, each waits for the other one's to wake up.
+    A grader and its nodes run alternately. Pinned to one processor, that takes three
+    quarters of the time: on two, each waits for the other processor to wake up.
     """
-    # Ctrl-C is for the batch, which ends us: say nothing, and keep no half result.
+    # The batch handles Ctrl-C: exit silently, and store no partial result.
     signal.signal(signal.SIGINT, lambda *_: os._exit(INTERRUPTED))
     signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGINT])
     if processor is not None:
-        with suppress(OSError):  # it may have been taken from us meanwhile
+        with suppress(OSError):  # the processor may no longer be available
             os.sched_setaffinity(0, {processor})
-    gc.freeze()  # what is loaded stays; runs are collected after each examination
+    gc.freeze()  # skip loaded objects; runs are collected after each case
     submission, course = task.submission, Course(task.course)
     data = notebooks.content(submission.path)
     grader = Grader(course, submission.slug, task.policy)
@@ -94,7 +94,7 @@ def grade(task: Task, processor: int | None = None) -> Record:
 
 
 class _Job(NamedTuple):
-    """A submission that is being graded: where, since when, on which processor."""
+    """A running grading job: its process, task, start time and processor."""
 
     process: BaseProcess
     task: Task
@@ -103,7 +103,7 @@ class _Job(NamedTuple):
 
 
 def _processors() -> list[int]:
-    """Return the processors that we may use, from one that others may not begin at."""
+    """Return the usable processors, rotated so that concurrent batches spread out."""
     if not hasattr(os, "sched_getaffinity"):
         return []
     found = sorted(os.sched_getaffinity(0))
@@ -115,8 +115,8 @@ def _processors() -> list[int]:
 def _ear_for_interrupts() -> Iterator[socket.socket]:
     """Yield a socket that becomes readable after Ctrl-C.
 
-    An exception that a signal handler raises is lost if it strikes in a finalizer, and
-    those of ended processes run here all the time: so the handler only signals.
+    An exception that a signal handler raises is lost if it occurs in a finalizer, and
+    finalizers of ended processes run here constantly, so the handler only writes.
     """
     ear, mouth = socket.socketpair()
     with ear, mouth:
@@ -133,8 +133,8 @@ def _ear_for_interrupts() -> Iterator[socket.socket]:
 class Batch:
     """Grades tasks, `jobs` at a time.
 
-    `tasks`: what to grade. `jobs`: processes at a time. `fresh`: whether to grade again
-    what is kept. `limit_s`: seconds for one submission.
+    `tasks`: what to grade. `jobs`: number of parallel processes. `fresh`: whether to
+    ignore cached results. `limit_s`: time limit for one submission.
     """
 
     def __init__(
@@ -150,12 +150,12 @@ class Batch:
         self._running: dict[int, _Job] = {}
         self._shared: dict[str, Record] = {}  # by key, for the other members of a team
         self._processors = _processors()
-        # From a process without threads, which has imported all this once.
+        # Fork from a single-threaded server that has preloaded the modules.
         self._context: Any = get_context("forkserver")
         self._context.set_forkserver_preload([__name__, *SLOW_TO_LOAD])
 
     def run(self, on_begin: Callable[[Submission], None]) -> Iterator[Outcome]:
-        """Yield an outcome for each task, as they end."""
+        """Yield an outcome for each task, in order of completion."""
         with _ear_for_interrupts() as self._ear:
             try:
                 while self.todo or self._running:
@@ -177,7 +177,7 @@ class Batch:
             on_begin(task.submission)
             processor = self._least_used()
             process = self._context.Process(target=grade, args=(task, processor))
-            # Blocked until it has its own handler, and so in who forks it, too.
+            # Block SIGINT until the child has its handler, in the fork server too.
             usual = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
             process.start()
             signal.pthread_sigmask(signal.SIG_SETMASK, usual)
@@ -185,7 +185,7 @@ class Batch:
             self._running[process.sentinel] = job
 
     def _known(self, task: Task) -> Outcome | None:
-        """Return the outcome of what need not be graded: kept, or not to be read."""
+        """Return the outcome of a cached or unreadable submission, else None."""
         submission = task.submission
         try:
             data = notebooks.content(submission.path)
@@ -225,7 +225,7 @@ class Batch:
         return ready
 
     def _least_used(self) -> int | None:
-        """Return the processor that the fewest jobs have; None where none is told."""
+        """Return the processor with the fewest jobs; None without CPU affinity."""
         taken = Counter(job.processor for job in self._running.values())
         return min(self._processors, key=lambda one: taken[one], default=None)
 

@@ -14,7 +14,7 @@ from p2pkit.classroom.grading.restoring import restored
 from p2pkit.classroom.lab_files.similarity import Pair, shared_lines, similar
 
 MAX_SHOWN = 100
-"""Pairs that are shown side by side; the table lists all."""
+"""Maximum number of pairs shown side by side; the table lists all."""
 
 STYLE = """
 body { font: 16px/1.5 sans-serif; margin: 2em } p { max-width: 52em }

@@ -1,10 +1,10 @@
-"""Walls around a whole process tree: for a kernel, which needs files and sockets.
+"""Isolation of a whole process tree, for a Jupyter kernel that needs files and sockets.
 
-The kernel of a notebook cannot live behind the filter of the sandbox: it opens files,
-starts threads and listens. So it gets less strict walls, of what this machine has: a
-network of its own (loopback only), no sight of other processes or of any folder but
-Python's and its own, and limits. Its results count for nothing; this is the second line
-behind that.
+A notebook's kernel cannot run under the sandbox's seccomp filter: it opens files,
+starts threads and listens. So it gets the weaker isolation that this machine supports:
+a private network (loopback only), no access to other processes or to any folder but
+Python's and its own, and resource limits. Its results never affect a grade; this
+isolation is a second line of defense.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from p2pkit.core import P2PError
 MIB = 1 << 20
 
 MEMORY_BYTES = 8192 * MIB
-"""Address space of each process: numpy and its friends map a lot, and use little."""
+"""Address space limit per process: numpy and similar map a lot and use little."""
 
 FILE_BYTES = 64 * MIB
 CPU_S = 240
 OPEN_FILES = 512
 
 PROCESSES = 200
-"""Processes and threads inside, where they are counted apart; a kernel has twenty."""
+"""Maximum processes and threads in the namespace; a kernel uses about twenty."""
 
 CLONE_NEWNS, CLONE_NEWPID, CLONE_NEWIPC = 0x00020000, 0x20000000, 0x08000000
 MS_NOSUID, MS_NODEV, MS_NOEXEC = 2, 4, 8  # <linux/mount.h>
@@ -47,7 +47,7 @@ NETWORK, PROCESSES_APART = "a network of its own", "no other process in sight"
 FOLDERS = "no folder in sight but Python's and its own"
 
 WALLS = (LIMITS, NETWORK, PROCESSES_APART, FOLDERS)
-"""All that there may be; without one of them a hostile notebook is not held."""
+"""All isolation layers; a hostile notebook can escape if any is missing."""
 
 TRUST = "--trust"
 
@@ -55,15 +55,15 @@ TRUST = "--trust"
 def command_for(command: Sequence[str], *, trust: bool = False) -> list[str]:
     """Return a command that runs another one confined, in its current folder.
 
-    Which walls there are is left in that folder, in `WALLS_FILE`. If one of them
-    cannot be put up, nothing is run, unless `trust` is given.
+    The active isolation layers are written to `WALLS_FILE` in that folder. If one is
+    unavailable, nothing is run unless `trust` is given.
     """
     flags = [TRUST] if trust else []
     return [sys.executable, "-m", "p2pkit.classroom.grading.confine", *flags, *command]
 
 
 def main(command: Sequence[str], *, trust: bool = False) -> None:
-    """Put up what walls there are, and become `command`."""
+    """Apply all available isolation layers, then exec `command`."""
     place, grader = Path.cwd(), os.getppid()
     walls = set[str]()
     has_memory = False
@@ -97,7 +97,7 @@ def main(command: Sequence[str], *, trust: bool = False) -> None:
 
 
 def _may_be_apart() -> bool:
-    """Try to be apart in a child: who is refused half-way can do nothing any more."""
+    """Try unsharing in a child, since a partial failure leaves a process unusable."""
     pid = os.fork()
     if pid == 0:
         status = 1
@@ -109,7 +109,7 @@ def _may_be_apart() -> bool:
 
 
 def _be_apart() -> None:
-    """Leave the machine's network, and the sight of its processes."""
+    """Enter new network, PID, IPC and mount namespaces."""
     from p2pkit.cluster.processes.private import enter_private_network
 
     enter_private_network()
@@ -118,7 +118,7 @@ def _be_apart() -> None:
 
 
 def _are_limits_kept() -> bool:
-    """Put all limits on this process; return whether the system took each."""
+    """Set this process's resource limits; return whether all were accepted."""
     limits = {
         "RLIMIT_AS": MEMORY_BYTES, "RLIMIT_FSIZE": FILE_BYTES, "RLIMIT_CPU": CPU_S,
         "RLIMIT_NOFILE": OPEN_FILES, "RLIMIT_CORE": 0,
@@ -133,10 +133,10 @@ def _are_limits_kept() -> bool:
 
 
 def _code_folders() -> tuple[list[Path], list[Path]]:
-    """Return the folders of Python and its packages, and those only to be listed.
+    """Return the readable folders of Python and its packages, and list-only folders.
 
-    The folder that our own package lies in may be a repository with the sources of
-    labs: of that, only the package can be read.
+    The parent folder of this package may be a repository with the labs' sources, so
+    only the package itself is readable there.
     """
     package = Path(__file__).parents[2]
     prefixes = {sys.prefix, sys.base_prefix, sys.exec_prefix}
@@ -146,7 +146,7 @@ def _code_folders() -> tuple[list[Path], list[Path]]:
 
 
 def _be_waited_for() -> None:
-    """Go on in a child, the first process of its namespace; all inside end with it."""
+    """Continue in a child that is PID 1 of the namespace; the rest die with it."""
     pid = os.fork()
     if pid:
         _, status = os.waitpid(pid, 0)
@@ -155,7 +155,7 @@ def _be_waited_for() -> None:
 
 
 def _show_own_processes() -> None:
-    """Let /proc show what is inside, where we may."""
+    """Mount a /proc that shows only this namespace, if permitted."""
     flags = MS_NOSUID | MS_NODEV | MS_NOEXEC
     with contextlib.suppress(OSError):
         _call("mount", b"none", b"/", None, MS_REC | MS_PRIVATE, None)
@@ -163,9 +163,9 @@ def _show_own_processes() -> None:
 
 
 def _have_own_memory() -> bool:
-    """Have files in memory of our own, gone when we are; return whether we may.
+    """Mount a private, temporary /dev/shm; return whether that succeeded.
 
-    Those of the machine would be read by whoever is graded next.
+    The host's would be readable by the next submission that is graded.
     """
     options = f"size={FILE_BYTES},mode=1777".encode()
     shm, flags = os.fsencode(SHARED_MEMORY), MS_NOSUID | MS_NODEV | MS_NOEXEC
@@ -183,17 +183,17 @@ def _call(name: str, *arguments: object) -> None:
         raise OSError(number, f"{name}: {os.strerror(number)}")
 
 
-# Landlock: which files a process tree may see, decided by itself, without any rights.
+# Landlock: lets an unprivileged process tree restrict its own file access.
 #
-# Linux 5.13 and newer. What is not listed cannot be opened, by this process or by
-# anything it starts, for good.
+# Linux 5.13 and newer. Unlisted paths can never again be opened, by this process or by
+# anything it starts.
 #
 # References
 # ----------
 # Linux, ``Documentation/userspace-api/landlock.rst``.
 
 CREATE, ADD, RESTRICT = 444, 445, 446
-"""System calls; these numbers are the same on all processors."""
+"""Landlock system call numbers, which are the same on all architectures."""
 
 ASK_VERSION, BENEATH = 1, 1
 EXECUTE, WRITE_FILE, READ_FILE, READ_DIR = 1, 2, 4, 8
@@ -201,17 +201,17 @@ READ = EXECUTE | READ_FILE | READ_DIR
 IOCTL_DEV, TRUNCATE = 1 << 15, 1 << 14
 
 OF_FILES = EXECUTE | WRITE_FILE | READ_FILE | TRUNCATE | IOCTL_DEV
-"""Accesses that a rule on one file may name."""
+"""Access rights that apply to a single file rather than a folder."""
 
 ALL = {1: (1 << 13) - 1, 2: (1 << 14) - 1, 3: (1 << 15) - 1, 5: (1 << 16) - 1}
-"""All accesses to files that each version knows, where it knows more."""
+"""The mask of all file access rights, for each ABI version that extended it."""
 
 SCOPES = 3
-"""From version 6: no signals, and no abstract sockets, to anybody outside."""
+"""From ABI version 6: block signals and abstract sockets to outside processes."""
 
 
 def version() -> int:
-    """Return the version of Landlock here; 0 if there is none."""
+    """Return the kernel's Landlock ABI version, or 0 if it is unsupported."""
     if sys.platform != "linux":
         return 0
     libc = ctypes.CDLL(None, use_errno=True)
@@ -221,11 +221,11 @@ def version() -> int:
 def see_only(
     reads: Iterable[Path], writes: Iterable[Path], lists: Iterable[Path]
 ) -> None:
-    """See nothing from now on but these files and folders, and what is in them.
+    """Permanently restrict file access to these paths and their contents.
 
-    `reads`, `writes`, `lists`: what may be read and run; also be written; only be
-    listed by name. What does not exist is left out. Raises `OSError` if the kernel
-    refuses. Needs `PR_SET_NO_NEW_PRIVS`.
+    `reads` may be read and executed, `writes` also written, and `lists` only listed.
+    Paths that do not exist are skipped. Raises `OSError` if the kernel refuses. Needs
+    `PR_SET_NO_NEW_PRIVS`.
     """
     abi = version()
     every = ALL[max(one for one in ALL if one <= abi)]

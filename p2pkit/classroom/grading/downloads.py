@@ -20,10 +20,10 @@ NOTEBOOK = re.compile(r"(?P<stem>.+)\.ipynb(\.txt|\.json)?", re.IGNORECASE | re.
 """A notebook's name; some browsers append an extension of their own."""
 
 MAX_FILES = 50_000
-"""In one archive; a class of a thousand with ten files each has a fifth of that."""
+"""Maximum files per archive; 1,000 students with ten files each need a fifth."""
 
 MAX_CLASS_BYTES, MAX_STUDENT_BYTES = 16 << 30, 4 * MAX_BYTES
-"""Unpacked size of the notebooks and archives in a class's archive, and a student's."""
+"""Maximum unpacked size of a class's archive, and of a single student's."""
 
 UTF8_NAMES = 0x800
 """The zip flag for names in UTF-8, which many programs use without setting it."""
@@ -66,7 +66,7 @@ class Files:
         return self._listed[path]
 
     def below(self, path: Path) -> Iterator[Path]:
-        """Yield the files of one submission; archives within archives stay closed."""
+        """Yield the files of one submission; nested archives are not unpacked."""
         todo = [(path, True)]
         while todo:
             one, may_unpack = todo.pop()
@@ -102,7 +102,7 @@ class Files:
             for member in members:
                 try:
                     _extract(file, member, folder)
-                except BROKEN as error:  # one student's file must not cost the others
+                except BROKEN as error:  # one bad file must not affect other students
                     why = getattr(error, "strerror", None) or error
                     path = archive / member.filename.lstrip("/")
                     self.remarks.append(Remark(path, f"it cannot be unpacked: {why}"))

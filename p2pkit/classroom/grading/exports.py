@@ -282,7 +282,7 @@ def handout_zip(folder: Path, slugs: Iterable[str], sheet: Roster) -> bytes:
 
 
 def moodle_folder(sheet: Roster, student: Student) -> str:
-    """Return the folder by which Moodle knows a student; empty without a worksheet."""
+    """Return a student's folder name for Moodle; empty without a worksheet."""
     number = participant_in(sheet, student)
     name = re.sub(r"[_/\\]|^[.~]+", " ", full_name(sheet, student)).strip()
     return number and f"{name or 'Participant'}_{number}_assignsubmission_file_"

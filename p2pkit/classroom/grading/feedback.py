@@ -26,10 +26,10 @@ pre { white-space: pre-wrap; overflow-wrap: anywhere } h2 { margin-top: 2em }
 """
 
 MAX_NODES, MAX_LINKS, MAX_POINTS, MAX_ARROWS = 400, 4_000, 4_000, 400
-"""A larger picture is left out; a check draws smaller ones."""
+"""Size limits of a picture; larger ones are omitted, and no check draws them."""
 
 MAX_PICTURES, MAX_CHARS = 8, 1_000
-"""Pictures of one verdict, and letters on a chart; drawing takes its time for both."""
+"""Maximum pictures per verdict and characters per chart, to bound drawing time."""
 
 
 def feedback_html(
@@ -134,10 +134,10 @@ def _check(check: Check, result: CheckResult) -> Iterator[str]:
 
 
 def _hidden(case: CaseResult) -> str:
-    """Describe a hidden case: what held there and what did not, but not the case.
+    """Describe which properties failed in a hidden case, without revealing the case.
 
-    Nothing that the student's own code says of it is shown either: an error, or a value
-    that a verb returned, could tell its seed and its sizes to whoever hands in again.
+    No output of the student's code is shown either: an error or a return value could
+    leak the seed and the sizes to a student who resubmits.
     """
     verdict = case.verdict
     sizes = ", ".join(sorted(case.given))
@@ -152,7 +152,7 @@ def _hidden(case: CaseResult) -> str:
 
 
 def _hidden_finding(one: Finding) -> str:
-    hint = "" if one.expected == NO_ERROR else one.hint  # else it is lines of theirs
+    hint = "" if one.expected == NO_ERROR else one.hint  # else it is their traceback
     hint = hint and f"<br><small>try: {prose(hint)}</small>"
     return f"<p>&#10007; {prose(one.claim)}: {one.share:.0%}{hint}</p>"
 

@@ -24,7 +24,7 @@ from p2pkit.classroom.labs import find
 from p2pkit.classroom.labs.lab import in_order
 
 PAUSE = 20
-"""The tables are rewritten after this many times as long as writing them took."""
+"""Pause between rewrites of the tables, as a multiple of the last write's time."""
 
 
 class GradesFolder:
@@ -51,7 +51,7 @@ class GradesFolder:
     def reconcile(
         self, works: Sequence[Work], seen: set[tuple[str, str]]
     ) -> list[Work]:
-        """Compare a download with earlier ones; return the works that count.
+        """Compare a download with earlier ones; return the submissions that count.
 
         An earlier entry is dropped if its label is in the download again (`seen`) but
         no longer names that student. It stays if it is the student's later or own work.
@@ -81,7 +81,7 @@ class GradesFolder:
         return list(keys.values())
 
     def add(self, outcome: Outcome, work: Work, rules: str) -> Grade:
-        """Store an outcome and write its page, and the tables if it is time."""
+        """Store an outcome, write its page, and rewrite the tables if due."""
         self.outcomes.append(outcome)
         entry = Entry(
             outcome.record, work.label, work.submitted, work.submission.team,
@@ -123,7 +123,7 @@ class GradesFolder:
         self._write("report.txt", "".join(f"{one}\n" for one in lines).encode())
 
     def _page(self, grade: Grade) -> str:
-        """Write a student's page, once in a run: its pictures take time."""
+        """Write a student's page, only once per run, because drawing is slow."""
         student, slug = key = grade.entry.key
         if key not in self._pages:
             visible = grade.entry.record.visible
@@ -155,7 +155,7 @@ def _differs(entry: Entry, work: Work) -> bool:
 
 
 def _is_preferred(entry: Entry, work: Work, is_seen: bool) -> bool:
-    """Return whether an earlier entry counts instead of a work in this download."""
+    """Return whether an earlier entry takes precedence over a new submission."""
     if is_seen and entry.label.text != work.label.text:
         return False  # both are in this download, which has chosen between them
     if entry.is_own != work.is_own and not is_seen:

@@ -22,7 +22,7 @@ from p2pkit.classroom.labs import find
 from p2pkit.core import LabError
 
 VERSION = 1
-"""Of the files in ``entries/``."""
+"""Format version of the files in ``entries/``."""
 
 
 class Entry(msgspec.Struct, frozen=True):
@@ -33,7 +33,7 @@ class Entry(msgspec.Struct, frozen=True):
     submitted: datetime | None = None
     team: tuple[str, ...] = ()
     is_own: bool = True  # false if the work came through a partner or a group
-    rules: str = ""  # digest of the lab, the kit and the policy that graded it
+    rules: str = ""  # digest of the lab, p2pkit and the policy that graded it
     version: int = VERSION
 
     @property
@@ -154,7 +154,7 @@ def _with_checks(
 
 
 def _days_late(entry: Entry, settings: Settings, steps: list[str]) -> int | None:
-    """Return the started days after the due date; None if late by an unknown time."""
+    """Return the days late, rounded up; None if late by an unknown time."""
     student, slug = entry.key
     due = settings.due(slug, entry.team or [student])
     if due is None or entry.submitted is None:

@@ -49,27 +49,27 @@ TRIAL = Limits(cpu_s=10, memory_bytes=256 * MIB, reply_s=60.0)
 
 
 class Policy(msgspec.Struct, frozen=True):
-    """How a course grades."""
+    """The grading policy of a course."""
 
-    secret: str = ""  # the course's; hidden seeds and personal parameters come from it
-    # Whether each student was given a notebook of their own; if not, all have the
-    # parameters of the generic one
+    secret: str = ""  # seeds the hidden cases and the personal parameters
+    # Whether each student got a personal notebook; if not, all use the parameters of
+    # the generic one
     personal: bool = False
     # Whether to run student code without the sandbox
     trust: bool = False
-    limits: Limits = Limits()  # those of each process
-    # Those of the process that tries all cells out, and of one that holds all nodes of
+    limits: Limits = Limits()  # resource limits of each process
+    # Limits of the process that test-runs all cells, and of one that holds all nodes of
     # a visible case
     trial: Limits = TRIAL
     together: Limits = TOGETHER
-    allowance: Allowance = Allowance()  # that of each examination
+    allowance: Allowance = Allowance()  # resource budget of each case
 
 
 class Grader:
     """Grades submissions of one lab.
 
-    `course`: where the source of the lab is. `slug`: which lab. `policy`: how. `only`:
-    the checks to make; all if not given.
+    `course`: holds the lab's source. `slug`: the lab. `policy`: the grading policy.
+    `only`: the checks to run; all by default.
     """
 
     def __init__(
@@ -88,8 +88,8 @@ class Grader:
     ) -> Result:
         """Return the result of a submission whose file holds `data`.
 
-        `submission`: whose it is. `data`: the content of its file. `progress`: called
-        with the id of each check before it runs.
+        `submission`: identifies the student. `data`: the content of its file.
+        `progress`: called with the id of each check before it runs.
         """
         try:
             holder = self.holder(submission, data)
@@ -106,7 +106,7 @@ class Grader:
         return opened if opened in submission.team else submission.team[0]
 
     def restore(self, student: str, data: bytes) -> Restored:
-        """Return a submission as it is examined.
+        """Return a submission with the given cells restored, ready for checking.
 
         Raises `Unreadable` if it is not a notebook of this lab, or is a personal one
         that the policy does not expect.
@@ -126,7 +126,7 @@ class Grader:
         return released(self.source)
 
     def tickets(self, student: str) -> Tickets:
-        """Return what decides a student's parameters and seeds."""
+        """Return the tickets that determine a student's parameters and seeds."""
         secret = self.policy.secret
         visible = ticket_of(student, secret) if self.policy.personal else GENERIC
         return Tickets(visible, hidden_ticket_of(student, secret))
@@ -201,10 +201,10 @@ def _noticed(sandbox: Sandbox) -> list[str]:
 
 
 TOTAL_S = 900.0
-"""Seconds of waiting for one submission: an honest one takes a tenth of it."""
+"""Total seconds to wait for one submission; a correct one takes a tenth of it."""
 
 MIN_S = 20.0
-"""Seconds that each examination may wait, whatever the others took."""
+"""Minimum time limit of each case, however long the others took."""
 
 
 Cells = frozenset[int] | None
@@ -219,12 +219,12 @@ class Tickets(msgspec.Struct, frozen=True):
 
 
 class Examiner:
-    """Examines one submission.
+    """Runs the checks of one submission.
 
-    `lab`: which lab. `hidden`: the hidden cases of each check. `tickets`: the
-    student's. `sandbox`: where the submission's cells are loaded. `code`: those cells.
-    `together`: those of a process that holds all nodes of a visible case. `allowance`:
-    what each examination may use; it is less once others took long, see `TOTAL_S`.
+    `lab`: the lab. `hidden`: the hidden cases of each check. `tickets`: the student's.
+    `sandbox`: where the submission's cells are loaded. `code`: those cells. `together`:
+    limits of a process that holds all nodes of a visible case. `allowance`: the budget
+    of each case, which shrinks if earlier ones were slow; see `TOTAL_S`.
     """
 
     def __init__(
@@ -248,7 +248,7 @@ class Examiner:
         self._waited_s = 0.0
 
     def check(self, check: Check) -> CheckResult:
-        """Examine one check, after those that stand before it in the lab.
+        """Run one check; the checks that precede it in the lab must have run.
 
         The check sees the cells above its own, as it does in Restart and Run All. If
         that loses points and later cells change what it examines, it is repeated with
@@ -268,7 +268,7 @@ class Examiner:
     def _cells_behind(self, name: str, within: Cells) -> list[int]:
         """Return the cells that a node must run to define a name.
 
-        With all cells, a written exercise counts over older copies in added cells.
+        With all cells, a written exercise overrides older copies in added cells.
         """
         is_final = within is None and name not in self.code.unwritten
         overriding = self.code.added if is_final else frozenset()
@@ -286,12 +286,12 @@ class Examiner:
         return None
 
     def _check(self, check: Check, within: Cells) -> CheckResult:
-        """Examine all cases of a check with some cells of the notebook.
+        """Run all cases of a check, using only the cells in `within`.
 
-        The weakest case counts. So where there is a hidden case, whose nodes all live
-        alone, the visible one may be made within one process, and is as fast as in a
-        notebook: what is forged there raises nothing. And hidden cases are left out
-        where the visible one earns nothing.
+        The weakest case counts. So if there is a hidden case, whose nodes each have a
+        process, the visible case may run in one process, as fast as in a notebook:
+        forging its result cannot raise the grade. Hidden cases are skipped if the
+        visible one earns nothing.
         """
         hidden = self.hidden.get(check.id, ())
         at_once = bool(hidden) and check.kind != "sockets"
@@ -318,9 +318,9 @@ class Examiner:
         judge = self._judged_at_once if at_once else self._judged
         verdict = self._missing_first(check, case) or judge(check, case, within)
         self._waited_s += account.wall_s
-        gc.collect()  # runs are full of cycles, and hold a process for each node
+        gc.collect()  # runs have reference cycles, and hold a process per node
         if check.kind == "sockets":
-            # Real time is another each time, and the same grade gives the same bytes.
+            # Real timing varies, but the same grade must give the same output bytes.
             verdict = structs.replace(verdict, events=(), pictures=())
             account.calls = 0
         return CaseResult(
@@ -329,16 +329,16 @@ class Examiner:
         )  # fmt: skip
 
     def _allowed(self) -> Allowance:
-        """Return what the next examination may use: half of the time that is left.
+        """Return the budget of the next case: half of the remaining time.
 
-        So code that sleeps takes time from others of its submission, and not all.
+        Code that sleeps thus uses up some, but never all, of the later cases' time.
         """
         half_s = max(MIN_S, (TOTAL_S - self._waited_s) / 2)
         wall_s = min(self.allowance.wall_s, half_s)
         return structs.replace(self.allowance, wall_s=wall_s)
 
     def _judged_at_once(self, check: Check, case: Case, within: Cells) -> Verdict:
-        """Judge within one process; only for what another case confirms."""
+        """Run a case in one process; only safe if a hidden case confirms it."""
         reply_s = min(self.together.reply_s, self.sandbox.account.allowance.wall_s)
         limits = structs.replace(self.together, reply_s=reply_s)
         behind = {cell for name in check.names for cell in self._behind(name, within)}
@@ -373,7 +373,7 @@ class Examiner:
             subject.close()
 
     def _missing_first(self, check: Check, case: Case) -> Verdict | None:
-        """Return a verdict if a check that comes first earns nothing; see `Lab`."""
+        """Return a verdict if a prerequisite check earned nothing; see `Lab`."""
         for first_id in check.needs:
             if self._shares.get(first_id) == 0:
                 return waits_for(self.lab[first_id], case.seed)
@@ -394,47 +394,47 @@ def sound(data: Any, seed: int) -> Verdict:
 
 
 def structs_of(lab: Lab) -> tuple[type, ...]:
-    """Return the classes of a lab that answers may be made of."""
+    """Return the struct classes of a lab, which answers may contain."""
     module = import_module(f"{ROOM}.{lab.slug}")
     kinds = [one for one in vars(module).values() if isinstance(one, type)]
     return tuple(one for one in kinds if issubclass(one, msgspec.Struct))
 
 
-# The kit's own code, as far as grades follow from it, in one digest.
+# A digest of the p2pkit code that grades depend on.
 #
-# What has been graded is kept, and used again while nothing that decides it has
-# changed. To err on the safe side, all code counts but what is known to decide nothing.
+# Results are cached and reused as long as none of their inputs change. To be safe, all
+# code counts except what is known not to affect grades.
 
 ROOT = Path(__file__).parents[2]
 """The folder of the package."""
 
 LABS = ROOM.partition(".")[2].replace(".", os.sep)
-"""Where in it the labs are, each a folder or a file."""
+"""Path of the labs within the package; each lab is a folder or a file."""
 
 ASIDE = ("cli", "view")
 """Packages that affect no grade: commands and drawings."""
 
 
 def digest(slug: str) -> bytes:
-    """Return what stands for the code by which a lab is graded."""
+    """Return the digest of all code that grades a lab."""
     return sha256(SHARED + of_lab(slug)).digest()
 
 
 def of_lab(slug: str, root: Path = ROOT) -> bytes:
-    """Return the digest of what only one lab is graded by: its messages and checks."""
+    """Return the digest of one lab's own code: its messages and checks."""
     lab = os.path.join(root, LABS, slug)
     module = [f"{lab}.py"] if os.path.isfile(f"{lab}.py") else []
     return _of([*module, *_code_in(lab, set())], root)
 
 
 def of_all_labs(root: Path = ROOT) -> bytes:
-    """Return the digest of what all labs are graded by; it takes some 15 ms."""
+    """Return the digest of the grading code shared by all labs; takes about 15 ms."""
     names = [*ASIDE, *(os.path.join(LABS, slug) for slug in slugs())]
     return _of(_code_in(str(root), {os.path.join(root, one) for one in names}), root)
 
 
 def _code_in(folder: str, apart: set[str]) -> Iterator[str]:
-    """Yield the files of code below a folder, without some folders and modules."""
+    """Yield the Python files under a folder, except the excluded paths."""
     for here, folders, files in os.walk(folder):
         inner = (os.path.join(here, one) for one in sorted(files))
         yield from (
@@ -460,19 +460,19 @@ def _of(paths: Iterable[str], root: Path) -> bytes:
 SHARED = of_all_labs()
 
 MAX_FATAL = 5
-"""Cells that may end their process, or never end; each costs the others a trial."""
+"""Maximum cells that may crash or hang; each forces a rerun of the others."""
 
 PRINTED_CHARS = 400
-"""What the report shows of a cell's output."""
+"""Maximum characters of a cell's output that the report shows."""
 
 
 def try_out(
     sandbox: Sandbox, cells: Sequence[Cell], limits: Limits = TRIAL
 ) -> tuple[list[Cell], list[CellNote]]:
-    """Run cells in order; return those that every node is to run, and what came.
+    """Test-run the cells in order; return those that nodes should run, and notes.
 
-    A cell that raises an error costs what depends on it, here as in a notebook; one
-    that ends its process, or never ends, is left out, and the others are tried again.
+    A cell that raises an error breaks only its dependents, as in a notebook. One that
+    kills its process or hangs is removed, and the others are run again.
     """
     left, fatal, reports = list(cells), list[CellNote](), list[CellReport]()
     kept: list[Cell] = []
@@ -498,10 +498,10 @@ def try_out(
 def _tried(
     sandbox: Sandbox, cells: Sequence[Cell], limits: Limits
 ) -> tuple[list[Cell], list[CellReport], Cell | None, str]:
-    """Try cells; return those that compile, reports, who ended the process, and how.
+    """Run cells once; return those that compile, reports, the fatal cell, and why.
 
-    Of each cell there are two reports: on compiling, before any cell runs, and on
-    running, if it compiles. What a cell forges comes after the first ones.
+    Each cell has two reports: one from compiling, before any cell runs, and one from
+    running, if it compiles. So a cell cannot forge the compile reports.
     """
     child = sandbox.trial(cells, limits)
     reports = child.reports(len(cells))
@@ -538,13 +538,13 @@ OPENED = re.compile(
 )
 
 OTHERWISE = "this notebook was released for another student, or with another secret"
-"""How the note on a ticket that is not its student's begins."""
+"""The start of the note for a notebook whose ticket is not the student's."""
 
 
 def opening_of(notebook: Any) -> tuple[str, str]:
     """Return the student and the ticket that a notebook opens its lab with.
 
-    They are those of the generic notebook where nothing readable is said.
+    Returns those of the generic notebook if no opening call is found.
     """
     cells = [one for one in notebook.cells if one.cell_type == "code"]
     for cell in sorted(cells, key=lambda one: mark_of(one) is None):
@@ -555,10 +555,10 @@ def opening_of(notebook: Any) -> tuple[str, str]:
 
 
 def require_generic(notebook: Any) -> None:
-    """Refuse a notebook that was released for one student.
+    """Reject a notebook that was personalized for one student.
 
-    Raises `Unreadable` if it was: its true numbers would be wrong by the generic
-    ticket.
+    Raises `Unreadable` if it was, because its correct answers would be marked wrong
+    under the generic ticket.
     """
     student, ticket = opening_of(notebook)
     if ticket != GENERIC:
@@ -570,7 +570,7 @@ def require_generic(notebook: Any) -> None:
 
 
 def noted(notebook: Any, ticket: str) -> list[str]:
-    """Return a note if a notebook opens its lab with another ticket than `ticket`."""
+    """Return a note if a notebook's ticket differs from `ticket`."""
     student, said = opening_of(notebook)
     if said == ticket:
         return []
@@ -581,9 +581,9 @@ def noted(notebook: Any, ticket: str) -> list[str]:
 def key_of(
     data: bytes, slug: str, course: Course, policy: Policy, team: Sequence[str] = ()
 ) -> str:
-    """Return what a grade depends on, as a digest.
+    """Return a digest of everything that a grade depends on.
 
-    The secret of the course is in it in a form that does not give it away.
+    It includes the course's secret, hashed so that it is not revealed.
     """
     source, package = course.source_path(slug).read_bytes(), course.package(slug)
     own = _of(_code_in(str(package), set()), package) if package else b""
