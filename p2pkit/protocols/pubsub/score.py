@@ -78,7 +78,7 @@ class Scores:
         self._misdeeds[peer] = self._misdeeds.get(peer, 0.0) + 1
 
     def heartbeat(self) -> None:
-        """Let counters fade, and forget peers that are gone and owe nothing."""
+        """Decay the counters; drop disconnected peers without a negative score."""
         for records in self._topics.values():
             for record in records.values():
                 for name in ("first", "delivered", "deficit_past", "invalid"):

@@ -1,9 +1,9 @@
-"""Members of a store: each knows all others, and computes where a key belongs.
+"""Full membership for a store: each node knows all others and places keys locally.
 
-Each node counts its rounds, and swaps all counts that it knows with a random peer. A
-member whose count stands still is down, but keeps its place on the ring until it is
-retired. Silence is measured in our own rounds: a node that was paused or starved does
-not wake up believing that all others died.
+Each node increments a heartbeat counter every round, and gossips all counters to a
+random peer. A member whose counter stops is down, but stays on the ring until it is
+retired. Timeouts are counted in local rounds, so a node that was paused or starved of
+CPU does not resume by marking all others down.
 Source: R. van Renesse et al., "A Gossip-Style Failure Detection Service", 1998; G.
 DeCandia et al., "Dynamo", SOSP 2007, section 4.8.
 """
@@ -39,22 +39,22 @@ from p2pkit.protocols.storage.tasks import T, Task, start, together
 
 MAX_MESSAGE_BYTES = 65_000
 MAX_MEMBERS = 1000
-"""The table of so many fits one message."""
+"""Maximum members, so that the membership table fits one message."""
 
 MAX_REQUESTS = 1 << 17
-"""In flight at most. Those to a dead member pile up for `answer_s` under load."""
+"""Maximum requests in flight; those to a dead member pile up for `answer_s`."""
 
 POINTS = 64
-"""Virtual nodes of each member: shares of the ring stray by about an eighth."""
+"""Virtual nodes per member; shares of the ring then vary by about an eighth."""
 
 RETIRED = 2**62
-"""The count of a member that has left for good; no other count overtakes it."""
+"""The heartbeat counter of a permanently removed member; no counter exceeds it."""
 
 Seconds = Annotated[float, Meta(gt=0.0, le=1e9)]
 Tid = Annotated[bytes, Meta(max_length=4)]
 Peer = tuple[Annotated[str, Meta(max_length=45)], Annotated[int, Meta(ge=1, le=65_535)]]
 Table = tuple[tuple[Peer, Annotated[int, Meta(ge=0, le=RETIRED)], bool], ...]
-"""Each member, its count, and whether it is up."""
+"""The membership table: each member's address, heartbeat, and whether it is up."""
 
 
 class Request(Message, frozen=True):
@@ -66,21 +66,21 @@ class Reply(Message, frozen=True):
 
 
 class Join(Request, frozen=True):
-    """I have just started, with these settings. A guest takes no place on the ring."""
+    """A join request with the sender's settings; a guest stays off the ring."""
 
     terms: str
     is_guest: bool
 
 
 class Welcome(Reply, frozen=True):
-    """The settings that all members share, and who they are."""
+    """The reply to `Join`: the shared settings and the membership table."""
 
     terms: Annotated[str, Meta(max_length=100)]
     table: Table
 
 
 class Gossip(Message, frozen=True):
-    """All counts that I know."""
+    """The sender's membership table, with all heartbeat counters."""
 
     terms: str
     table: Table
@@ -93,12 +93,12 @@ MEMBERSHIP = Join, Welcome, Gossip
 class MemberConfig(Settings, frozen=True, kw_only=True):
     """Timeouts between members; the defaults suit a LAN."""
 
-    round_s: Seconds = 0.5  # between two rounds of gossip and upkeep
-    # Rounds without news after which a member is down
+    round_s: Seconds = 0.5  # between rounds of gossip and maintenance
+    # Rounds without a new heartbeat after which a member is marked down
     silent_rounds: Annotated[int, Meta(ge=2)] = 10
     resend_s: Seconds = 0.5  # until a request is sent again
-    answer_s: Seconds = 4.0  # until it is given up
-    read_only: bool = False  # a guest: it puts and gets, and holds nothing itself
+    answer_s: Seconds = 4.0  # until a request times out
+    read_only: bool = False  # a guest: it puts and gets, but stores nothing
 
 
 @lru_cache(maxsize=16)
@@ -108,9 +108,9 @@ def _ring(members: frozenset[Address]) -> tuple[Ring, dict[str, Address]]:
 
 
 class Members:
-    """Whom one node knows, and how it asks them.
+    """One node's membership list, and its requests to other members.
 
-    `terms`: the settings that all must share. `answer`: returns our reply to a request.
+    `terms`: the settings that all members must share. `answer`: the request handler.
     """
 
     def __init__(
@@ -123,7 +123,7 @@ class Members:
         self.ctx, self.config, self.terms, self.answer = ctx, config, terms, answer
         self.me, self.round = ctx.me.address, 0
         self.counts: dict[Address, int] = {}
-        self.up: dict[Address, int] = {}  # with the round in which we last had news
+        self.up: dict[Address, int] = {}  # with the round of its last heartbeat
         self.ring: frozenset[Address] = frozenset()  # all but the retired
         # Called for a member that is down, or has restarted and may have lost its disk
         self.on_lost: Callable[[Address], None] = lambda _: None
@@ -134,14 +134,14 @@ class Members:
             self.merge(((self.me, 0, True),))
 
     def owners(self, key: bytes, count: int) -> list[Address]:
-        """Return the first members on the ring from a key on, be they up or down."""
+        """Return the first `count` successors of a key, whether up or down."""
         if not self.ring:
             return []
         ring, named = _ring(self.ring)
         return [named[one] for one in ring.owners(key, count)]
 
     def walk(self, key: bytes) -> Iterator[Address]:
-        """Yield the members that are up, in their order on the ring from a key on."""
+        """Yield the live members in ring order, starting at a key."""
         passed = 0
         while more := self.owners(key, 2 * passed + 8)[passed:]:
             yield from (one for one in more if one in self.up)
@@ -154,7 +154,7 @@ class Members:
         expected: type[Reply],
         on_slow: Callable[[], None] | None = None,
     ) -> Operation[Any]:
-        """Ask a member, which may be this node; ends with its reply, or with None."""
+        """Send a request to a member or this node; resolves to the reply or None."""
         asked: Operation[Any] = Operation("ask")
 
         def end(reply: Reply | None = None) -> None:
@@ -185,7 +185,7 @@ class Members:
                 self.ctx.send(sender, self.answer(message))
 
     def join(self, contacts: Sequence[Address]) -> Task[None]:
-        """Greet the contacts and everybody they name, so that all know us at once."""
+        """Send `Join` to the contacts and all they list, so all know us at once."""
         greeted, answered = {self.me}, list[Address]()
         is_guest = self.config.read_only
 
@@ -215,7 +215,7 @@ class Members:
         self.ctx.emit(Joined(len(answered)))
 
     def tick(self) -> None:
-        """Count a round, and give up those who were silent for too long."""
+        """Advance our heartbeat, and mark members down that have timed out."""
         self.round += 1
         if self.me in self.ring:
             self.merge(((self.me, self.counts[self.me] + 1, True),))
@@ -225,7 +225,7 @@ class Members:
             self.on_lost(peer)
 
     def gossip(self, contacts: Sequence[Address]) -> None:
-        """Call a member that is up, and at times one that is not, so that cuts heal."""
+        """Gossip to a live member, and sometimes a down one, so partitions heal."""
         rng = self.ctx.rng
         up = [one for one in self.up if one != self.me]
         down = sorted({*self.ring, *contacts} - {*self.up, self.me})
@@ -239,13 +239,13 @@ class Members:
         return tuple([(one, n, one in self.up) for one, n in self.counts.items()])
 
     def saved(self) -> Table:
-        """Return the table for the disk, without the counts that change each round."""
+        """Return the table to persist, without the ever-changing heartbeats."""
         return tuple(
             (one, n if n == RETIRED else 0, is_up) for one, n, is_up in self.table()
         )
 
     def merge(self, table: Table) -> None:
-        """Take every higher count; our own too, which a restart has set back."""
+        """Adopt every higher heartbeat, including our own, which a restart resets."""
         counts = self.counts
         for peer, count, is_up in table:
             if peer not in counts:
@@ -270,9 +270,9 @@ class Members:
 
 
 class Member(Protocol):
-    """A node of a store. Its class adds verbs, `_answer` and `_upkeep`."""
+    """The base of store nodes; subclasses add operations, `_answer` and `_upkeep`."""
 
-    topology = None  # it finds the others by itself
+    topology = None  # nodes discover their peers themselves
     shared_settings: ClassVar[tuple[str, ...]]
 
     def __init__(self, ctx: Context, config: Any = None) -> None:
@@ -291,7 +291,7 @@ class Member(Protocol):
         return start(self.members.join(contacts), "bootstrap")
 
     def retire(self, address: Address) -> None:
-        """Take a member off the ring for good; others take over its keys."""
+        """Remove a member from the ring permanently; others take over its keys."""
         if not any(address == one for one in self.members.counts):
             reason = f"{brief(address)} is no member: name one by its (host, port)"
             raise LocalProtocolError(reason)
@@ -309,13 +309,13 @@ class Member(Protocol):
                 yield Edge("member", Contact(number, peer))
 
     def stop(self) -> None:
-        """Fall silent."""
+        """Cancel pending requests and the gossip timer."""
         self.members.requests.stop()
         if self._timer is not None:
             self._timer.cancel()
 
     def _begin(self, verb: str, task: Task[T]) -> Operation[T]:
-        """Run the task of a verb, and report its end."""
+        """Run an operation's task, and emit an event when it ends."""
         self._operations += 1
         operation = start(task, verb)
         operation.number, operation.began_s = self._operations, self.ctx.now()
@@ -336,7 +336,7 @@ class Member(Protocol):
 
 
 def require_bytes(what: str, given: object, most: int) -> bytes:
-    """Return what a caller gave as bytes, text as UTF-8; or say what is wrong."""
+    """Return an argument as bytes (text as UTF-8), or raise `LocalProtocolError`."""
     if isinstance(given, str):
         given = given.encode(errors="surrogatepass")
     if not isinstance(given, bytes | bytearray | memoryview):
@@ -350,7 +350,7 @@ def require_bytes(what: str, given: object, most: int) -> bytes:
 
 
 def require_type(given: object, kind: Any, what: str) -> Any:
-    """Return what a caller gave as a type of the wire; or say that it is no `what`."""
+    """Convert an argument to the wire type `kind`, or raise `LocalProtocolError`."""
     try:
         return convert(given, kind)
     except ValidationError:

@@ -1,6 +1,6 @@
-"""What storage nodes say and report, and what can be set.
+"""Messages, events and settings of storage nodes.
 
-A fragment may be longer than a datagram, so it travels in slices, one after the other.
+A fragment may be longer than a datagram, so it is sent as a sequence of slices.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ Size = Annotated[int, Meta(ge=0, le=MAX_VALUE_BYTES)]
 
 
 def key_of(value: bytes) -> bytes:
-    """Return the name of a value: the first 160 bits of its SHA-256."""
+    """Return the key of a value: the first 160 bits of its SHA-256."""
     return sha256(value).digest()[:KEY_BYTES]
 
 
@@ -54,7 +54,7 @@ class Fragment(Struct, frozen=True, array_like=True):
 
 
 class Probe(Request, frozen=True):
-    """Which fragment of this value do you hold?"""  # noqa: D400
+    """A request for the index of the receiver's fragment of a value."""  # noqa: D400
 
     key: Key
 
@@ -64,7 +64,7 @@ class Holds(Reply, frozen=True):
 
 
 class Fetch(Request, frozen=True):
-    """Send me a slice of your fragment."""
+    """A request for a slice of the receiver's fragment."""
 
     key: Key
     offset: Size
@@ -75,7 +75,7 @@ class Fetched(Reply, frozen=True):
 
 
 class Store(Request, frozen=True):
-    """Keep this fragment, if you hold none of the value or the one it `replaces`."""
+    """A slice to store, if the receiver has no fragment or the one it `replaces`."""
 
     key: Key
     offset: Size
@@ -96,24 +96,24 @@ class Repaired(Event, frozen=True):
 
 
 class StorageConfig(MemberConfig, frozen=True, kw_only=True):
-    """How much redundancy a value gets, and when it is renewed.
+    """Settings of redundancy and repair.
 
     Parameters
     ----------
     k, n : int
-        A value becomes n fragments on n nodes, of which any k restore it. With k = 1
-        they are n copies.
+        A value is encoded into n fragments on n nodes, of which any k restore it. With
+        k = 1 they are n replicas.
     w : int, optional
         Fragments that must be stored for a put to succeed; all n if not given.
     repair_at : int, optional
-        Repair when only so many fragments are left: lazy repair, or none with 0. If
-        not given, as soon as one is missing: eager repair.
+        Repair when only this many fragments are left (lazy repair), or never if 0. If
+        not given, repair as soon as one is missing (eager repair).
     grace_s : float
         Seconds from noticing that a member is down to counting fragments.
     audit_s : float
-        Seconds between two checks of everything a node holds, checksums included.
+        Seconds between audits of everything a node holds, checksums included.
     capacity_bytes : int
-        What a node holds at most; further fragments go to the next on the ring.
+        Storage capacity of a node; further fragments go to its ring successor.
     """
 
     k: int = 2

@@ -1,9 +1,10 @@
-"""A storage node: values that never change, spread so that they outlive their nodes.
+"""A storage node: immutable values, stored redundantly to survive node failures.
 
-What it shows: copies and codes are one scheme. A value becomes n fragments of which any
-k restore it; k = 1 is n copies. Its key is its hash, so a reader checks what it gets.
+What it shows: replication is a special case of coding. A value becomes n fragments of
+which any k restore it; k = 1 is n copies. Its key is its hash, so a reader checks what
+it gets.
 Source: H. Weatherspoon, J. Kubiatowicz, "Erasure Coding vs. Replication", IPTPS 2002.
-Simplified: nothing is deleted, and nodes fail but do not lie.
+Simplified: nothing is deleted, and nodes may crash but are not malicious.
 Read next: ``holders.py``.
 """
 
@@ -34,7 +35,7 @@ Saved = tuple[members.Table, int, dict[bytes, m.Fragment]]
 
 
 class Storage(members.Member):
-    """One node of a store of copies or Reed-Solomon fragments, with repair."""
+    """A storage node: replicas or Reed-Solomon fragments, with repair."""
 
     codec = MsgpackCodec(
         *members.MEMBERSHIP, m.Probe, m.Holds, m.Fetch, m.Fetched, m.Store, m.Stored,
@@ -84,7 +85,7 @@ class Storage(members.Member):
                 return value
             silent = everybody - len(holders.answers)
             if not holders.count() and silent < written <= everybody:
-                return None  # had it been put, one of its holders would have answered
+                return None  # if it existed, one of its holders would have replied
             if holders.count() < k:
                 break
         reason = (
@@ -117,7 +118,7 @@ class Storage(members.Member):
         return {"fragments": held, "used_bytes": self.disk.used_bytes}
 
     def save(self) -> bytes:
-        """Keep the members and the fragments."""
+        """Save the membership table and the fragments."""
         return msgpack.encode(
             (self.members.saved(), self.config.k, self.disk.fragments)
         )

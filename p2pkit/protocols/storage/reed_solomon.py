@@ -21,7 +21,7 @@ import numpy as np
 
 from p2pkit.core import LocalProtocolError
 
-# The powers of 2 modulo x^8 + x^4 + x^3 + x^2 + 1 are all bytes but 0.
+# The powers of 2 modulo x^8 + x^4 + x^3 + x^2 + 1 cover all nonzero bytes.
 EXP = [1]
 while len(EXP) < 255:
     EXP.append(EXP[-1] << 1 ^ (0x11D if EXP[-1] & 0x80 else 0))
@@ -43,14 +43,14 @@ def combine(factors: Iterable[int], pieces: Sequence[bytes]) -> bytes:
 
 
 def equation(index: int, k: int) -> bytes:
-    """Return the factors of a fragment: the first k fragments are the data itself."""
-    if index < k or k == 1:  # with k = 1 all are: they are copies
+    """Return a fragment's coefficients; the first k fragments are the data itself."""
+    if index < k or k == 1:  # with k = 1, every fragment is a copy
         return bytes(column == index % k for column in range(k))
     return bytes(INVERSE[index ^ column] for column in range(k))
 
 
 def encode(data: bytes, k: int, n: int) -> list[bytes]:
-    """Return n fragments, each a k-th as long as the data."""
+    """Encode `data` into n fragments, each 1/k of its length."""
     require_code(k, n)
     pieces = split(data, k)
     return pieces + [combine(equation(index, k), pieces) for index in range(k, n)]
@@ -77,19 +77,19 @@ def split(data: bytes, k: int) -> list[bytes]:
 
 
 def fragment_bytes(size: int, k: int) -> int:
-    """Return the length of each fragment: a k-th of the size, rounded up."""
+    """Return the length of each fragment: size / k, rounded up."""
     return -(-size // k)
 
 
 def require_code(k: int, n: int) -> None:
-    """Raise `LocalProtocolError` unless there is a code with these numbers."""
+    """Raise `LocalProtocolError` unless k and n are valid code parameters."""
     if not 1 <= k <= n <= 256:
         reason = f"there is no code with k={k} and n={n}: choose 1 <= k <= n <= 256"
         raise LocalProtocolError(reason)
 
 
 def choose(fragments: Mapping[int, bytes], k: int, size: int) -> list[int]:
-    """Return the indices of k fragments that fit; the lowest take least work."""
+    """Return the k lowest indices of valid fragments, which decode fastest."""
     require_code(k, k)
     length = fragment_bytes(size, k)
     fit = [i for i, one in fragments.items() if 0 <= i < 256 and len(one) == length]

@@ -1,11 +1,11 @@
-"""Repair: when holders die, make their fragments again before too few are left.
+"""Repair: regenerate the fragments of failed nodes before too few are left.
 
-What it shows: a code saves space and pays in bandwidth. To make even one fragment a
-node needs k, so replacing m of them moves k - 1 + m. Eager repair pays the k - 1 for
-every loss; lazy repair waits, pays once for several, and lives closer to the edge.
+What it shows: erasure coding saves space but costs bandwidth. To regenerate even one
+fragment a node needs k, so replacing m of them moves k - 1 + m. Eager repair pays the k
+- 1 for every loss; lazy repair pays once for several, at a higher risk of data loss.
 Source: R. Bhagwan et al., "Total Recall", NSDI 2004, for lazy repair; B. Chun et al.,
-"Efficient Replica Maintenance", NSDI 2006, for counting again what comes back.
-Read next: ``dynamo/node.py``, for values that change.
+"Efficient Replica Maintenance", NSDI 2006, for reintegrating nodes that return.
+Read next: ``dynamo/node.py``, for mutable values.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from p2pkit.protocols.storage.messages import Repaired, StorageConfig
 from p2pkit.protocols.storage.tasks import Task, pooled
 
 AT_ONCE = 4
-"""Values that a node looks after at a time: their slices fit its receive buffer."""
+"""Maximum values repaired concurrently, so their slices fit the receive buffer."""
 
 
 class Repair:
-    """Looks after the values of which one node holds a fragment."""
+    """The repair process for the values of which one node holds a fragment."""
 
     def __init__(self, members: Members, disk: Disk, config: StorageConfig) -> None:
         self.members, self.disk, self.config = members, disk, config
@@ -40,14 +40,14 @@ class Repair:
         members.on_lost = self.lost.add
 
     def check(self, key: bytes) -> Task[None]:
-        """Count the fragments of a value, and replace the missing if it is time."""
+        """Count a value's fragments, and repair it if at or below the threshold."""
         self.disk.scrub(key)
         holders = Holders(self.members, self.config, key)
         for peer in self.members.walk(key):
             if peer == self.members.me:
                 break
             if (yield from holders.probe(peer)):
-                return  # the first holder on the ring repairs, or all would pay for it
+                return  # only the first holder repairs, to avoid duplicate work
         yield from holders.find(wanted=self.threshold + 1, needed=self.config.k)
         left = holders.count()
         if left > self.threshold:
@@ -71,12 +71,12 @@ class Repair:
                 self.stuck[key] = None
 
     def schedule(self, keys: Iterable[bytes]) -> None:
-        """Check these values after a while, in which their holders may come back."""
+        """Check these values after `grace_s`, in which their holders may return."""
         for key in keys:
             self.due.setdefault(key, self.ctx.now() + self.config.grace_s)
 
     def on_round(self) -> None:
-        """Note which values are in doubt, and check those whose time has come."""
+        """Schedule the values at risk, and run the checks that are due."""
         now_s = self.ctx.now()
         if now_s >= self.audit_s:
             self.audit_s = now_s + self.config.audit_s
@@ -96,8 +96,8 @@ class Repair:
             self.running = pooled(map(task, keys), AT_ONCE)
 
     def _is_hit(self, key: bytes) -> bool:
-        """Whether a lost member was near a key; the audit finds holders further off."""
+        """Return whether a lost member was near a key; the audit covers the rest."""
         members = self.members
         near = 2 * self.config.n + len(members.ring) - len(members.up)
-        is_retired = not self.lost <= members.ring  # its place is no longer known
+        is_retired = not self.lost <= members.ring  # its position is no longer known
         return is_retired or not self.lost.isdisjoint(members.owners(key, near))

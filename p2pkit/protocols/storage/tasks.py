@@ -1,4 +1,4 @@
-"""Tasks: work of several round trips, written from top to bottom.
+"""Tasks: operations of several round trips, written as sequential code.
 
 A task is a generator. It yields an `Operation`, and is resumed with the result when
 that has ended. Nothing blocks: the node handles other messages in between, so its
@@ -17,7 +17,7 @@ Task = Generator[Operation[Any], Any, T]
 
 
 def start(task: Task[T], verb: str = "task") -> Operation[T]:
-    """Run a task. It fails with the `P2PError` that it raises, or waits for."""
+    """Run a task; it fails with any `P2PError` from it or an awaited operation."""
     operation: Operation[T] = Operation(verb)
 
     def resume(ended: Operation[Any] | None) -> None:
@@ -39,9 +39,9 @@ def start(task: Task[T], verb: str = "task") -> Operation[T]:
 def together(
     tasks: Iterable[Task[Any]], until: Callable[[], bool] = lambda: False
 ) -> Operation[None]:
-    """Run tasks side by side; end when all have, or when `until` holds after one.
+    """Run tasks concurrently; finish when all have ended or `until` returns true.
 
-    Those that have not ended by then go on.
+    `until` is checked whenever a task ends. Unfinished tasks keep running.
     """
     operation: Operation[None] = Operation("together")
     running = [start(task) for task in tasks]

@@ -1,8 +1,8 @@
-"""The buffer: the last segments of a show, as far as their chunks have come.
+"""The buffer: the latest segments of a stream, with the chunks received so far.
 
-What it shows: a live show has no hash that could be known beforehand, so the source
-signs the hashes of each segment's chunks. A viewer can then take a chunk from any peer,
-and pass it on before the rest of the segment is there.
+What it shows: a live stream has no hash that is known in advance, so the source signs
+the hashes of each segment's chunks. A viewer can then accept a chunk from any peer, and
+forward it before the rest of the segment arrives.
 Source: RFC 7574 (PPSPP), section 6.1, which signs the root of a tree of these hashes.
 Read next: ``playback.py``.
 """
@@ -25,7 +25,7 @@ from p2pkit.protocols.streaming.messages import (
 
 
 def cut(data: bytes) -> list[bytes]:
-    """Return the chunks of a segment."""
+    """Split a segment into `CHUNKS` chunks."""
     size = -(-len(data) // CHUNKS)
     return [data[i * size : (i + 1) * size] for i in range(CHUNKS)]
 
@@ -35,7 +35,7 @@ def digest(chunk: bytes) -> bytes:
 
 
 def indexes(mask: int) -> list[int]:
-    """Return the chunks in a mask.
+    """Return the chunk indices that are set in a bitmask.
 
     Examples
     --------
@@ -54,7 +54,7 @@ def is_authentic(news: Announce) -> bool:
 
 
 class Segment:
-    """A second or so of the show. Times are those of our own clock."""
+    """About one second of the stream; times are on the local clock."""
 
     def __init__(self, news: Announce, now_s: float) -> None:
         self.header, self.signature = news.header, news.signature
@@ -74,7 +74,7 @@ class Segment:
 
 
 class Buffer(dict[int, Segment]):
-    """Segments by number: a window that slides along with the newest."""
+    """Segments by number, in a sliding window that ends at the newest."""
 
     newest = -1
 
@@ -89,7 +89,7 @@ class Buffer(dict[int, Segment]):
             del self[number]
 
     def since(self, number: int) -> list[Segment]:
-        """Return the segments from a number on, the oldest first."""
+        """Return the segments from `number` on, oldest first."""
         if number > self.newest:
             return []
         numbers = range(max(number, self.newest - WINDOW), self.newest + 1)
@@ -99,6 +99,6 @@ class Buffer(dict[int, Segment]):
         return tuple(self[one].mask if one in self else 0 for one in self.window)
 
     def is_right(self, chunk: Chunk) -> bool:
-        """Tell whether a chunk is what the source has signed."""
+        """Return whether a chunk matches the hash that the source signed."""
         hashes = self[chunk.number].header.hashes
         return hashes.startswith(digest(chunk.data), chunk.index * HASH_BYTES)

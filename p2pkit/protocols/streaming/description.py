@@ -21,11 +21,11 @@ from p2pkit.protocols.streaming.node import Stream
 from p2pkit.protocols.streaming.playback import Buffered
 
 SEGMENT_BYTES = 16_000
-"""One second of the sample stream."""
+"""Size of one second of the sample stream."""
 
 
 def send_segment(node: Actor, kilobytes: int = SEGMENT_BYTES // 1000) -> Script:
-    """Send one more second of video from the source, or from here if there is none."""
+    """Send one more second of video from the source; this node if there is none."""
     stage, nodes = node.stage, node.stage.alive
     expect(0 < kilobytes <= 1000, f"a segment has 1 to 1000 kB, not {kilobytes}")
     are_sources = yield [one.apply(_is_source) for one in nodes]

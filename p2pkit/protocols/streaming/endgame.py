@@ -1,9 +1,9 @@
-"""The endgame: near a segment's deadline, what it lacks is asked of several neighbors.
+"""Endgame mode: near a deadline, request the missing chunks from several neighbors.
 
-What it shows: mesh and trees expect each chunk from one neighbor, and need seconds to
-give that one up: its maps may still come while our request is stuck on the way there.
-Two such waits are more than a segment has. So in the end a chunk that comes twice is
-better than one that comes too late.
+What it shows: mesh and trees expect each chunk from one neighbor, and take seconds to
+time that one out: its buffer maps may still arrive while our request is stuck. Two such
+timeouts exceed a segment's deadline. So near the deadline a duplicate chunk is better
+than a late one.
 Source: BEP 3, which does the same for the last blocks of a file.
 Read next: ``node.py``.
 """
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def ask_around(relay: Relay) -> None:
-    """Ask one more neighbor for each late chunk: the one that has delivered last."""
+    """Request each late chunk from one more holder: the one that delivered last."""
     playback = relay.playback
     for segment in filter(playback.is_late, relay.buffer.since(playback.needed)):
         for index in indexes(WHOLE & ~segment.mask):

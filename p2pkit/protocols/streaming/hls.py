@@ -1,8 +1,8 @@
-"""HLS playlists: the one that a camera writes, and the one that a player is given.
+"""HLS playlists: parsing the camera's, and generating the player's.
 
-What it shows: live video on the web is a text file that names the last few segments,
-and is fetched again and again. No line of the camera's playlist reaches a viewer: each
-node writes its own, so none can send a player to another host or give it a wrong time.
+What it shows: live video on the web is a text file that lists the last few segments and
+is polled. No line of the camera's playlist reaches a viewer: each node generates its
+own, so no peer can redirect a player to another host or give it a wrong time.
 Source: RFC 8216 (HTTP Live Streaming), sections 4 and 6.2.2.
 """
 
@@ -35,7 +35,7 @@ class Part(Struct, frozen=True):
 
 
 class Item(Struct):
-    """One segment, as a camera lists it."""
+    """One segment entry in a camera's playlist."""
 
     media: Part = Part("")
     init: Part | None = None
@@ -45,10 +45,10 @@ class Item(Struct):
 
 
 class Playlist(Struct):
-    """What a camera's playlist says; a master playlist has only `variants`.
+    """A parsed camera playlist; a master playlist has only `variants`.
 
-    Those with video come first. `separate` has the kinds of renditions, such as
-    ``audio``, that are in playlists of their own.
+    Variants with video come first. `separate` has the types of renditions, such as
+    ``audio``, that have their own playlists.
     """
 
     first: int = 0
@@ -60,7 +60,7 @@ class Playlist(Struct):
 
 
 def parse(text: str) -> Playlist:
-    r"""Read a playlist, or raise `LocalProtocolError`.
+    r"""Parse a playlist, or raise `LocalProtocolError`.
 
     Examples
     --------
@@ -128,7 +128,7 @@ def _part(uri: str, span: str, after: int) -> Part:
 
 
 class Slot(Struct, frozen=True):
-    """A segment in a player's playlist, where numbers have no holes."""
+    """A segment in a player's playlist, where sequence numbers are consecutive."""
 
     sequence: int
     gaps: int  # discontinuities before it
@@ -138,10 +138,10 @@ class Slot(Struct, frozen=True):
 
 
 class Reel:
-    """The segments that one node has for its player.
+    """The sliding window of segments that a node serves to its player.
 
     The target duration must not change, and a playlist must last three times as long
-    (RFC 8216, 6.2.1 and 6.2.2). It is fixed when a show's first playlist is written.
+    (RFC 8216, 6.2.1 and 6.2.2). It is fixed when a stream's first playlist is written.
     """
 
     def __init__(self) -> None:
@@ -185,7 +185,7 @@ class Reel:
         return found[::-1]
 
     def playlist(self) -> str:
-        """Return the playlist, once there is a segment."""
+        """Return the playlist text; requires at least one segment."""
         slots, self._is_fixed = self._listed(), True
         gaps, init_name = slots[0].gaps, ""
         lines = [

@@ -1,7 +1,7 @@
-"""Mesh and pull: neighbors show what they have, and each asks for what it lacks.
+"""Mesh-pull streaming: neighbors exchange buffer maps and request missing chunks.
 
-What it shows: no chunk has a fixed route, so no neighbor is missed for long. The price
-is paid at every hop: a wait for the next buffer map, a request, and then the chunk.
+What it shows: no chunk has a fixed route, so a failed neighbor is quickly replaced. The
+cost is delay at every hop: the next buffer map, a request, and then the chunk.
 Source: X. Zhang, J. Liu, B. Li, T. Yum, "CoolStreaming/DONet", INFOCOM 2005.
 Read next: ``trees.py``.
 """
@@ -19,24 +19,24 @@ if TYPE_CHECKING:
     from p2pkit.protocols.streaming.node import Peer, Relay
 
 DEPTH = 2
-"""Chunks that one neighbor is asked for at a time, at first and after it was busy."""
+"""Outstanding requests per neighbor, initially and after a `Busy` reply."""
 
 MAX_OWED_BYTES = 2 << 20
 
 URGENT_S = 1.0
-"""With less than this left to play, the next segment goes before the rarest chunk."""
+"""Buffer level below which the next segment takes priority over the rarest chunk."""
 
 
 class Mesh:
-    """What a viewer asks for."""
+    """A viewer's chunk scheduler in the mesh-pull strategy."""
 
     def __init__(self, relay: Relay) -> None:
         self.relay, self.ctx, self.peers = relay, relay.ctx, relay.peers
-        self.asked: dict[Pull, tuple[Peer, float]] = {}  # whom, and when
+        self.asked: dict[Pull, tuple[Peer, float]] = {}  # peer and time of request
         self.answer_s = 2.5 * relay.config.round_s  # a full queue, and a round trip
 
     def wishes(self, peer: Peer) -> list[Pull]:
-        """Return what to ask a neighbor for: the most urgent, then the rarest."""
+        """Return the chunks to request from a peer: urgent first, then rarest."""
         playback, ranked = self.relay.playback, []
         for segment in self.relay.buffer.since(playback.needed):
             number = segment.number
@@ -51,7 +51,7 @@ class Mesh:
         return [pull for _, pull in sorted(ranked, key=itemgetter(0))]
 
     def on_map(self, peer: Peer) -> None:
-        """Ask a neighbor for as much as it may owe us."""
+        """Request chunks from a neighbor until its pipeline is full."""
         if not peer.is_resting and (wishes := self.wishes(peer)):
             owed = [one for one, _ in self.asked.values()].count(peer)
             for pull in wishes[: max(0, DEPTH + peer.credit - owed)]:
@@ -59,11 +59,11 @@ class Mesh:
                 self.relay.pull(peer, pull)
 
     def on_chunk(self, peer: Peer, segment: Segment, index: int) -> None:
-        """Ask for more at a time of one who delivers: it may be far away."""
+        """Deepen the pipeline of a peer that delivers: its latency may be high."""
         self.asked.pop(Pull(segment.number, index), None)
         most = min(CHUNKS, MAX_OWED_BYTES * CHUNKS // max(1, segment.header.size))
         peer.credit = min(peer.credit + 1, most - DEPTH)
-        if peer.rest_s > self.relay.config.round_s:  # it was late, and is not dead
+        if peer.rest_s > self.relay.config.round_s:  # it was slow, not dead
             peer.rest(0)
         self.on_map(peer)
 
@@ -74,14 +74,14 @@ class Mesh:
             peer.rest(self.relay.config.round_s)
 
     def on_round(self) -> None:
-        """Ask others for what the dead and the slow owe us."""
+        """Time out requests to dead and slow peers, and reissue them to others."""
         config = self.relay.config
         for pull, (peer, at_s) in list(self.asked.items()):
-            # One that is slow but alive goes on sending maps, and gets more time.
+            # A slow but live peer keeps sending buffer maps, and gets more time.
             is_mute = self.relay.silent_s(peer.address) > self.answer_s
             wait_s = self.answer_s if is_mute else config.patience_s
             if pull.number < self.relay.playback.needed:
-                del self.asked[pull]  # we have skipped it, so nobody will send it
+                del self.asked[pull]  # we skipped it, so no peer will send it
             elif peer.address not in self.peers or self.ctx.now() > at_s + wait_s:
                 del self.asked[pull]
                 peer.rest(config.patience_s)

@@ -13,16 +13,16 @@ from p2pkit.core import Message, MsgpackCodec
 from p2pkit.protocols.hyparview.messages import HyParViewConfig, Seconds, codec_with
 
 CHUNKS = 16
-"""Chunks of a segment. A set of them is a mask, in which bit i stands for chunk i."""
+"""Chunks per segment. A set of chunks is a bitmask, with bit i for chunk i."""
 
 WHOLE = (1 << CHUNKS) - 1
 HASH_BYTES = 16
 
 WINDOW = 16
-"""Segments that a node keeps."""
+"""Number of segments that a node keeps."""
 
 BACKLOG = 3
-"""Segments that a newcomer starts with: a player wants three (RFC 8216, 6.3.3)."""
+"""Segments that a new viewer starts with: a player needs three (RFC 8216, 6.3.3)."""
 
 MAX_SEGMENT_BYTES = 16 << 20
 MAX_SEGMENT_S = 60.0
@@ -35,21 +35,21 @@ Route = Annotated[tuple[int, ...], Meta(max_length=MAX_DEPTH)]
 
 
 class Header(Struct, frozen=True, array_like=True):
-    """What the source signs of a segment. One without bytes ends the show."""
+    """The signed metadata of a segment; an empty segment ends the stream."""
 
-    key: bytes  # the source's public key, which is the name of the show
+    key: bytes  # the source's public key, which identifies the stream
     number: Number
     duration_s: Annotated[float, Meta(gt=0, le=MAX_SEGMENT_S)]
     size: Annotated[int, Meta(ge=0, le=MAX_SEGMENT_BYTES)]
     hashes: Annotated[bytes, Meta(max_length=CHUNKS * HASH_BYTES)]
     stripes: Annotated[int, Meta(ge=0, le=CHUNKS)]  # how many trees; 0 for a mesh
-    init_bytes: Number = 0  # so many bytes at its start set up an MP4 decoder
+    init_bytes: Number = 0  # length of the leading MP4 initialization section
     follows_gap: bool = False
     target_s: Annotated[int, Meta(ge=0, le=int(MAX_SEGMENT_S))] = 0  # of the camera
 
 
 class Announce(Message, frozen=True):
-    """There is a new segment; nodes on the way have held this news for `age_s`."""
+    """The announcement of a new segment; `age_s` is the time relays have held it."""
 
     header: Header
     signature: bytes
@@ -57,21 +57,21 @@ class Announce(Message, frozen=True):
 
 
 class Branches(Struct, frozen=True, array_like=True):
-    """Where a node stands in the trees."""
+    """A node's position in each of the trees."""
 
-    # By stripe, the nodes from the source down to the sender; empty if it is cut off
+    # By stripe, the nodes from the source down to the sender; empty if disconnected
     routes: Annotated[tuple[Route, ...], Meta(max_length=CHUNKS)]
     children: Number  # in all trees together
-    slots: Number  # children that its line can feed
+    slots: Number  # children that its upload can serve
     wanted: Mask  # stripes that the receiver is to push to it
 
 
 class BufferMap(Message, frozen=True):
-    """The chunks that I have of the segments from `first` on; also a sign of life."""
+    """The sender's chunks of the segments from `first` on; also a keepalive."""
 
     first: Number
     masks: Annotated[tuple[Mask, ...], Meta(max_length=WINDOW)]
-    needed: Number  # segments before this one are of no use to me
+    needed: Number  # the sender needs no segment before this one
     branches: Branches | None = None
 
     def mask(self, number: int) -> int:
@@ -83,21 +83,21 @@ class BufferMap(Message, frozen=True):
 
 
 class Pull(Message, frozen=True):
-    """Send me this chunk."""
+    """A request for a chunk."""
 
     number: Number
     index: Index
 
 
 class Busy(Message, frozen=True):
-    """Ask somebody else for this chunk."""
+    """The rejection of a `Pull`: request the chunk from another peer."""
 
     number: Number
     index: Index
 
 
 class Chunk(Message, frozen=True):
-    """A sixteenth of a segment; `show` is the start of the source's key."""
+    """One sixteenth of a segment; `show` is a prefix of the source's key."""
 
     show: bytes
     number: Number
@@ -121,7 +121,7 @@ class StreamConfig(HyParViewConfig, frozen=True, kw_only=True):
     way, stripes : {"mesh", "trees"}, int
         The distribution strategy, and the number of trees. Viewers follow the source.
     copies : float
-        To how many neighbors the source hands each chunk at first, on average.
+        Mean number of neighbors to which the source first sends each chunk.
     upload : float, optional
         Maximum upload rate in bytes per second. Default: 100 Mbit/s.
     round_s : float

@@ -1,7 +1,7 @@
-"""A source or a viewer: what mesh and trees have in common, on a HyParView overlay.
+"""A source or viewer: the logic shared by mesh and trees, on a HyParView overlay.
 
-The overlay brings neighbors and replaces the dead. Headers are flooded over it; chunks
-travel as ``mesh.py`` or ``trees.py`` decides, no faster than the line allows.
+The overlay provides neighbors and replaces failed ones. Headers are flooded over it;
+chunks travel as ``mesh.py`` or ``trees.py`` decides, limited by the upload rate.
 """
 
 from __future__ import annotations
@@ -43,22 +43,22 @@ from p2pkit.protocols.streaming.source import MeshSource, TreeSource
 from p2pkit.protocols.streaming.trees import Trees
 
 FAST_LINE = 12_500_000
-"""Bytes a second of a node that is not told its upload."""
+"""Upload rate in bytes per second of a node with no `upload` setting."""
 
 FAIR_SHARE = 1.5
-"""Copies of the show that such a node offers to carry in trees."""
+"""Copies of the stream that a node with no `upload` setting forwards in trees."""
 
 BURST_S = 0.005
-"""How far a line is filled ahead, for timers are not exact."""
+"""How far ahead of its rate limit the uplink sends, since timers are inexact."""
 
 HUNG = 8
-"""A neighbor that is silent for so many times our patience loses its place."""
+"""A neighbor that is silent for this many times `patience_s` is evicted."""
 
 NO_BRANCHES = m.Branches((), 0, 0, 0)
 
 
 class Published(Event, frozen=True):
-    """The source has a new segment, and has sent `sent_bytes` of those before it."""
+    """The source published a segment; `sent_bytes` is its upload up to then."""
 
     number: int
     size_bytes: int
@@ -66,22 +66,22 @@ class Published(Event, frozen=True):
 
 
 class ChunkRefused(Event, frozen=True):
-    """A neighbor has sent what the source did not sign, and is heard no more."""
+    """A neighbor sent data that the source did not sign, and is now banned."""
 
     sender: Address
     number: int
 
 
 class Peer:
-    """A neighbor that takes part, as its last buffer map describes it."""
+    """A neighbor in the stream, with its latest buffer map."""
 
     def __init__(self, ctx: Context, address: Address, theirs: m.BufferMap) -> None:
         self.ctx, self.address, self.map = ctx, address, theirs
         self.met_s, self._rested_s = ctx.now(), -inf
-        self.fed_s = self.gave_s = -inf  # when it last got a chunk, and sent us one
-        self.credit = 0  # how many chunks more than at first it may owe us
+        self.fed_s = self.gave_s = -inf  # last chunk sent to it; received from it
+        self.credit = 0  # outstanding requests allowed beyond the initial depth
         self.pushed = Recent[int, int](m.WINDOW)  # masks, by segment
-        self.pulled = Recent[m.Pull, None](m.WINDOW * m.CHUNKS)  # and not refused
+        self.pulled = Recent[m.Pull, None](m.WINDOW * m.CHUNKS)  # and not rejected
 
     @property
     def branches(self) -> m.Branches:
@@ -99,7 +99,7 @@ class Peer:
         return routes[stripe] if stripe < len(routes) else ()
 
     def rest(self, seconds: float) -> None:
-        """Ask it for nothing for a while."""
+        """Back off: request nothing from this peer for `seconds`."""
         self._rested_s = self.ctx.now() + seconds
 
     @property
@@ -112,7 +112,7 @@ class Peer:
 
 
 class Uplink:
-    """Chunks wait here and not in the socket, where they would hold up buffer maps."""
+    """A rate-limited chunk queue; in the socket, chunks would delay buffer maps."""
 
     def __init__(self, relay: Relay) -> None:
         self.relay, self.ctx = relay, relay.ctx
@@ -150,7 +150,7 @@ class Uplink:
 
 
 class Relay:
-    """One node's part in a show."""
+    """One node's streaming state: peers, buffer, uplink and playback."""
 
     def __init__(self, node: Stream) -> None:
         self.node, self.ctx, self.config = node, node.ctx, node.config
@@ -161,8 +161,8 @@ class Relay:
         self.way: Mesh | Trees = Mesh(self)
         self.liars, self._past_shows = Recent[Address, None](64), deque[bytes](maxlen=8)
         self._heard_s: dict[Address, float] = {}  # of all neighbors
-        self._silent: dict[Address, m.BufferMap] = {}  # what they showed last
-        self._told: dict[Address, tuple[object, float]] = {}  # what, and when
+        self._silent: dict[Address, m.BufferMap] = {}  # their last buffer maps
+        self._told: dict[Address, tuple[object, float]] = {}  # last map sent, and when
         self._timer: Timer | None = None
 
     def publish(
@@ -173,14 +173,14 @@ class Relay:
         follows_gap: bool = False,
         target_s: int = 0,
     ) -> bytes:
-        """Sign a segment and hand it out; return the signature."""
+        """Sign a segment and distribute it; return the signature."""
         if len(data) > m.MAX_SEGMENT_BYTES or not 0 < duration_s <= m.MAX_SEGMENT_S:
             reason = (
                 f"a segment has at most {m.MAX_SEGMENT_BYTES:,} bytes and lasts from "
                 f"0 to {m.MAX_SEGMENT_S:g} s, not {len(data):,} and {duration_s:g}"
             )
             raise LocalProtocolError(reason)
-        if not self.secret:  # with the time: a restarted node draws the same numbers
+        if not self.secret:  # add the time: a restarted node draws the same numbers
             drawn = f"{self.ctx.rng.getrandbits(256)}/{self.ctx.now()}"
             self.go_live(sha256(drawn.encode()).digest())
         chunks, number = cut(data), self.buffer.newest + 1
@@ -201,17 +201,17 @@ class Relay:
         if len(secret) != 32:
             raise LocalProtocolError("a source's secret is 32 bytes: draw so many")
         if secret == self.secret:
-            return  # numbered anew, its segments would look like lies
+            return  # renumbered segments would look forged
         self.secret, is_mesh = secret, self.config.way == "mesh"
         way = MeshSource(self) if is_mesh else TreeSource(self, self.config.stripes)
         self._begin(public_key(secret), 0, way)
 
     def copies(self, index: int) -> int:
-        """Return the whole copies of a chunk or stripe that give the average asked."""
+        """Return the copies of a chunk or stripe, rounded to average `copies`."""
         return int((index + 1) * self.config.copies) - int(index * self.config.copies)
 
     def capacity(self) -> float:
-        """Return how many copies of the show our line carries."""
+        """Return how many copies of the stream our upload can carry."""
         if self.config.upload is None:
             return FAIR_SHARE
         headers = [one.header for one in self.buffer.values()]
@@ -219,7 +219,7 @@ class Relay:
         return self.uplink.rate * seconds / max(1, sum(one.size for one in headers))
 
     def send(self, peer: Address, message: Any) -> None:
-        """Send at once; on a weak line even buffer maps leave less for chunks."""
+        """Send immediately; control messages also count against an upload limit."""
         if self.config.upload and not isinstance(message, m.Chunk):
             self.uplink.charge(len(m.CODEC.encode(message)))
         self.node.links.send(peer, message)
@@ -235,7 +235,7 @@ class Relay:
         if sender in self.liars:
             raise RemoteProtocolError("has lied before")
         self._heard_s[sender] = self.ctx.now()
-        if sender in self._silent:  # it was only held up
+        if sender in self._silent:  # it was only delayed
             self._meet(sender, self._silent.pop(sender))
         match message, self.peers.get(sender):
             case m.BufferMap(), peer:
@@ -268,7 +268,7 @@ class Relay:
             self._timer.cancel()
 
     def _meet(self, address: Address, theirs: m.BufferMap) -> Peer:
-        """Tell a neighbor of the segments that it can still use."""
+        """Add a peer, and announce the segments that it can still use."""
         self.peers[address] = Peer(self.ctx, address, theirs)
         first = theirs.needed if theirs.masks else self.buffer.newest + 1 - m.BACKLOG
         for segment in self.buffer.since(first):
@@ -371,7 +371,7 @@ class Relay:
         return m.BufferMap(first, self.buffer.masks(), self.playback.needed)
 
     def _send_maps(self) -> None:
-        """Tell each neighbor what has changed, or in good time that nothing has."""
+        """Send each neighbor our buffer map if it changed, or as a keepalive."""
         ours, now_s = self._map(), self.ctx.now()
         for peer in self._heard_s:
             shown = self.way.shown(peer, ours)
@@ -408,7 +408,7 @@ class Stream(HyParView):
             self.ctx.after(1.0, partial(self.film, seconds - 1, rate))
 
     def neighbors(self) -> Iterator[Edge]:
-        """Yield the neighbors: of kind ``feeds`` those who lately got a chunk."""
+        """Yield the neighbors; those recently sent a chunk have kind ``feeds``."""
         lately_s = self.ctx.now() - self.config.patience_s
         for address in self.views.active:
             peer = self.spreading.peers.get(address)
@@ -418,7 +418,7 @@ class Stream(HyParView):
                 yield Edge("active", Contact(0, address))
 
     def inspect(self) -> dict[str, Any]:
-        """Return the views, what was sent, and how playback is doing."""
+        """Return the views, the bytes sent and the playback state."""
         relay, playback = self.spreading, self.spreading.playback
         role = "stalled" if playback.is_stalled else "viewer"
         bars = {"buffer": playback.buffer_s, "delay": playback.delay_s}

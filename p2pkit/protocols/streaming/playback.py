@@ -1,11 +1,11 @@
-"""Playback: segments go to the player in order, and none is waited for too long.
+"""Playback: segments go to the player in order, each with a deadline.
 
-What it shows: a download may be late, a live show may not. The buffer runs down by a
-second each second and is filled a segment at a time. When it is empty the viewer
-stalls, and is that much further behind from then on. A segment that misses its deadline
-is skipped, so that the show goes on.
+What it shows: a download may be late, a live stream may not. The buffer drains in real
+time and is filled a segment at a time. When it is empty the viewer stalls, and lags
+that much further behind from then on. A segment that misses its deadline is skipped, so
+that playback continues.
 Source: RFC 8216 (HTTP Live Streaming), section 6.3.3. The playhead here is a model: a
-real player keeps a buffer of its own.
+real player keeps its own buffer.
 Read next: ``mesh.py``.
 """
 
@@ -19,7 +19,7 @@ from p2pkit.protocols.streaming.messages import WHOLE, WINDOW, StreamConfig
 
 
 class Buffered(Event, frozen=True):
-    """A segment is whole; it is played after the `buffer_s` that come before it."""
+    """A segment is complete; it plays after the `buffer_s` seconds ahead of it."""
 
     number: int
     buffer_s: float
@@ -27,13 +27,13 @@ class Buffered(Event, frozen=True):
 
 
 class Stalled(Event, frozen=True):
-    """The picture stands still: this segment is due and not here."""
+    """Playback stalled: this segment is due but incomplete."""
 
     number: int
 
 
 class Skipped(Event, frozen=True):
-    """So many segments, from this one on, have missed their deadline."""
+    """`count` segments, starting at `number`, missed their deadline."""
 
     number: int
     count: int
@@ -45,18 +45,18 @@ class Playback:
     def __init__(self, ctx: Context, config: StreamConfig, buffer: Buffer) -> None:
         self.ctx, self.config, self.buffer = ctx, config, buffer
         self.on_segment: Callable[[Segment], None] = lambda _: None
-        self.needed = 0  # the first segment that the player has not got
-        self.empty_s: float | None = None  # when it runs dry; None unless it plays
+        self.needed = 0  # the first segment not yet given to the player
+        self.empty_s: float | None = None  # buffer underrun time; None unless playing
         self.delay_s = 0.0  # how far it is behind the source
         self.stalls, self.is_stalled = 0, False
 
     @property
     def buffer_s(self) -> float:
-        """Seconds that can be played if nothing more comes."""
+        """Seconds of playback left in the buffer."""
         return 0.0 if self.empty_s is None else max(0.0, self.empty_s - self.ctx.now())
 
     def advance(self) -> None:
-        """Hand on what is whole, skip what is overdue, and notice a stall."""
+        """Play complete segments, skip overdue ones, and detect stalls."""
         if self.empty_s is not None and not self.buffer_s and not self.is_stalled:
             self.stalls, self.is_stalled = self.stalls + 1, True
             self.ctx.emit(Stalled(self.needed))
@@ -68,7 +68,7 @@ class Playback:
                 self._play(segment)
 
     def is_late(self, segment: Segment) -> bool:
-        """Tell whether one more wait for a slow neighbor would miss the deadline."""
+        """Return whether one more request timeout would miss the deadline."""
         return self._left_s(segment) < self.config.patience_s
 
     def _is_overdue(self, segment: Segment) -> bool:
@@ -85,7 +85,7 @@ class Playback:
 
     def _play(self, segment: Segment) -> None:
         now_s, duration_s = self.ctx.now(), segment.header.duration_s
-        # The bound is for a slow clock, which would let the delay grow without end.
+        # Bounded, since a slow clock would let the delay grow indefinitely.
         wait_s = min(self.buffer_s, self.config.buffer_s + WINDOW * duration_s)
         if self.empty_s is None:
             wait_s = self.config.buffer_s

@@ -1,7 +1,7 @@
-"""The source: it sends each chunk once, and again only if that does not get around.
+"""The source: it sends each chunk once, and again only if it fails to spread.
 
-What it shows: a source that showed all it has would be asked by all its neighbors. So
-it shows each of them another part, and they have to get the rest from each other. Their
+What it shows: a source that advertised everything would be asked by all its neighbors.
+So it advertises a different part to each, and they get the rest from each other. Their
 buffer maps show when a part is stuck at a peer that forwards nothing.
 Source: BEP 16, super-seeding, which does the same for a file.
 Read next: ``endgame.py``.
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class MeshSource(Mesh):
-    """What the source shows to whom: viewers have to get the rest from each other."""
+    """The source in a mesh, which offers each neighbor different chunks."""
 
     def __init__(self, relay: Relay) -> None:
         super().__init__(relay)
@@ -29,7 +29,7 @@ class MeshSource(Mesh):
         self.offered_s = Recent[tuple[int, int], float](WINDOW * CHUNKS)
 
     def on_round(self) -> None:
-        """Offer what no neighbor has, and once more what does not get around."""
+        """Offer chunks that no neighbor has, and re-offer those that are stuck."""
         relay, now_s, peers = self.relay, self.ctx.now(), list(self.peers.values())
         patience_s = relay.config.patience_s
         for segment in relay.buffer.since(
@@ -41,7 +41,7 @@ class MeshSource(Mesh):
                 taken |= one.map.mask(number)
                 offered |= self.offers[number].get(one.address, 0)
             settled = [one for one in peers if now_s > one.met_s + patience_s]
-            # Near the deadline all are served: some may have no neighbor but us.
+            # Near the deadline serve all: some may have no other neighbor.
             is_late = relay.playback.is_late(segment)
             for index in range(CHUNKS):
                 age_s = now_s - self.offered_s.get((number, index), 0.0)
@@ -53,7 +53,7 @@ class MeshSource(Mesh):
                     self._offer(number, index, settled)
 
     def _offer(self, number: int, index: int, peers: list[Peer]) -> None:
-        """Show a chunk to the one who has been shown least of its segment."""
+        """Offer a chunk to the peer with the fewest offers from its segment."""
         offers, bit = self.offers[number], 1 << index
         lacking = [one.address for one in peers if one.map.lacking(number) & bit]
         if fit := [one for one in lacking if not offers.get(one, 0) & bit]:
@@ -76,7 +76,7 @@ class TreeSource(Trees):
         self.heads: list[dict[Address, float]] = [{} for _ in range(stripes)]  # since
 
     def on_round(self) -> None:
-        """Give each stripe its heads, evenly among the neighbors, and feed them."""
+        """Assign each stripe's heads evenly among the neighbors, and push to them."""
         self._leave_idle_heads()
         fit = [x for x, peer in self.peers.items() if not peer.is_resting] or self.peers
         for stripe, heads in enumerate(self.heads):
@@ -90,7 +90,7 @@ class TreeSource(Trees):
             self.on_map(peer)
 
     def _leave_idle_heads(self) -> None:
-        """Give up on heads whose stripe has long reached no other neighbor."""
+        """Back off from heads whose stripe reached no other neighbor in time."""
         patience_s = self.relay.config.patience_s
         long_ago_s = self.relay.ctx.now() - patience_s
         old = [x.number for x in self.relay.buffer.since(0) if x.heard_s < long_ago_s]

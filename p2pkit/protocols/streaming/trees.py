@@ -1,11 +1,11 @@
-"""Trees and push: each stripe of the show flows down a tree of its own.
+"""Tree-push streaming: each stripe of the stream flows down its own tree.
 
-What it shows: a chunk is passed on the moment it comes, so the delay is that of the
-lines alone. But a node that fails cuts off all below it until its children notice. In
-one tree the leaves give nothing; with several, a leaf of one is a parent in another.
+What it shows: a chunk is forwarded as soon as it arrives, so the delay is that of the
+links alone. But a node that fails cuts off all below it until its children notice. In
+one tree leaves upload nothing; with several, a leaf of one is a parent in another.
 Source: M. Castro et al., "SplitStream", SOSP 2003, for stripes; V. Venkataraman, K.
 Yoshida, P. Francis, "Chunkyspread", ICNP 2006, for trees among random neighbors.
-Differs: loops are seen in whole routes, not in Bloom filters; children move unasked.
+Differs: full routes detect loops, not Bloom filters; children switch on their own.
 Read next: ``source.py``.
 """
 
@@ -28,13 +28,13 @@ if TYPE_CHECKING:
     from p2pkit.protocols.streaming.node import Peer, Relay
 
 OVERLOAD_HOPS = 8
-"""A child more than a parent's line can feed is as bad as so many hops."""
+"""Cost, in hops, of each child beyond a parent's upload capacity."""
 
 IDLE_HOPS, REST = 1000, 10
-"""A parent that sends nothing is better only than none, for ten times our patience."""
+"""Cost of an idle parent (a last resort); its backoff, in units of `patience_s`."""
 
 MOVE_ODDS = 0.3
-"""Odds that a node moves in a round: if all did at once, they would crowd again."""
+"""Probability of switching parents per round; if all did, they would crowd again."""
 
 
 class Trees:
@@ -48,12 +48,12 @@ class Trees:
         self.slots = self.children = 0
 
     def cost(self, peer: Peer | None, stripe: int) -> float:
-        """Return how bad a parent is: far from the source, or short of upload."""
+        """Return a candidate parent's cost, from its depth and its load."""
         if peer is None or self.peers.get(peer.address) is not peer:
             return inf
         route, theirs = peer.route(stripe), peer.branches
         if not 0 < len(route) < MAX_DEPTH or self.name in route:
-            return inf  # it is cut off, or gets the stripe through us
+            return inf  # it is disconnected, or our own descendant
         if len(route) == 1:
             return -inf  # the source has chosen us
         if peer.is_resting:
@@ -65,7 +65,7 @@ class Trees:
         return len(route) + 2 * load / (theirs.slots + 1) + OVERLOAD_HOPS * overload
 
     def on_round(self) -> None:
-        """Replace the parents that are lost, and now and then one that is bad."""
+        """Replace lost parents, and occasionally switch to a cheaper one."""
         rng = self.relay.ctx.rng
         may_move = rng.random() < MOVE_ODDS
         source = next((one for one in self.peers.values() if one.is_root), None)
@@ -88,7 +88,7 @@ class Trees:
         self.children = sum(x.branches.wanted.bit_count() for x in self.peers.values())
 
     def _leave_idle_parents(self) -> None:
-        """Give up on parents that have long had what we lack, and send nothing."""
+        """Back off from parents that have an overdue chunk but send nothing."""
         patience_s = self.relay.config.patience_s
         long_ago_s = self.relay.ctx.now() - patience_s
         due = self.relay.buffer.get(self.relay.playback.needed)
@@ -103,7 +103,7 @@ class Trees:
             self.push(child, segment, index)
 
     def on_map(self, peer: Peer) -> None:
-        """Send a new child what it has missed."""
+        """Push to a child the chunks that it is missing."""
         if peer.branches.wanted:
             for segment in self.relay.buffer.since(peer.map.needed):
                 for index in indexes(segment.mask & peer.map.lacking(segment.number)):

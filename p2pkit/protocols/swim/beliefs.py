@@ -33,11 +33,11 @@ if TYPE_CHECKING:
     from p2pkit.protocols.swim.node import Swim
 
 MAX_NAMES: Final = 4
-"""Members at one address: whoever starts again with another name is there twice."""
+"""Maximum members per address; a node restarted under a new name appears twice."""
 
 
 class Beliefs:
-    """What one node makes of claims about others."""
+    """The rules by which one node applies membership updates about other members."""
 
     def __init__(self, node: Swim) -> None:
         self.node, self.members = node, node.members
@@ -45,7 +45,7 @@ class Beliefs:
         self.door = Door(node)
 
     def hear(self, claim: Claim, *, asked: bool = False) -> None:
-        """Weigh a claim; `asked` is whether we asked for the table it is a line of."""
+        """Apply an update; `asked` means it came in a state sync that we started."""
         if claim.node == self.node.name:
             self.node.own.hear(claim)
             return
@@ -53,7 +53,7 @@ class Beliefs:
         if member is None:
             if isinstance(claim, Alive):
                 self._admit(claim, asked=asked)
-            return  # bad news of somebody unknown is none
+            return  # ignore suspect and dead updates for unknown members
         limit_jump(claim, member.incarnation, self.node.config.max_jump)
         match claim:
             case Alive():
@@ -64,7 +64,7 @@ class Beliefs:
                 self._on_dead(member, claim)
 
     def suspect(self, member: Member) -> None:
-        """Say that a probe of ours found nobody."""
+        """Suspect a member after our own probe of it failed."""
         kind = Suspect if self.node.config.suspicion else Dead
         self.hear(kind(member.incarnation, member.name, self.node.name))
 
@@ -116,7 +116,7 @@ class Beliefs:
             self._believe(member, State.SUSPECT, claim)
 
     def _on_dead(self, member: Member, claim: Dead) -> None:
-        # Who was given up before its goodbye came round has left all the same.
+        # A member declared dead before its leave message arrived is marked as left.
         is_late = member.state is State.DEAD and claim.by == member.name
         if is_late and claim.incarnation >= member.incarnation:
             self._bury(member, claim)
@@ -124,12 +124,12 @@ class Beliefs:
             return
         if self._had_time(member):
             self._bury(member, claim)
-        else:  # a goodbye too: anybody may write its address on a datagram
+        else:  # a leave too: its source address may be spoofed
             heard = Suspect(claim.incarnation, claim.node, claim.by)
             self._on_suspect(member, heard, brief=True)
 
     def _had_time(self, member: Member) -> bool:
-        """Tell whether a member could have objected by now, if it were alive."""
+        """Return whether a live member would have had time to refute by now."""
         if self.node.config.hearsay or not self.node.config.suspicion:
             return True
         suspicion, now = self.suspicions.get(member.name), self.node.ctx.now()
@@ -161,12 +161,12 @@ class Beliefs:
 
 
 class Suspicion:
-    """The time one suspect has; `on_end` is called when it is over.
+    """The suspicion timer for one member; calls `on_end` when it expires.
 
-    It grows with the logarithm of the cluster, as gossip does. Under Lifeguard (section
-    IV.B) it starts long and shrinks with every member that confirms: whoever is alone
-    in suspecting is perhaps slow itself. A `brief` one is as short from the start as
-    confirmations would make it.
+    The timeout grows with the logarithm of the cluster size, as gossip's latency does.
+    Under Lifeguard (section IV.B) it starts long and shrinks with every independent
+    confirmation, since a lone accuser may itself be slow. A `brief` suspicion has the
+    minimum timeout from the start.
     """
 
     def __init__(
@@ -188,12 +188,12 @@ class Suspicion:
         self.timer = ctx.after(self.lasts_s(), on_end)
 
     def lasts_s(self) -> float:
-        """Return how long it lasts in all, as things stand."""
+        """Return the total timeout, given the confirmations so far."""
         confirmed = len(self.accusers) - 1
         return timeout_s(confirmed, self.needed, self.least_s, self.most_s)
 
     def confirm(self, by: str) -> bool:
-        """Hear of another who suspects; tell whether that shortens the time."""
+        """Record a confirmation; return whether it shortened the timeout."""
         if by in self.accusers or len(self.accusers) > self.needed:
             return False
         self.accusers.add(by)
@@ -207,7 +207,7 @@ class Suspicion:
 
 
 def shortest_s(config: SwimConfig, size: int) -> float:
-    """Return how long a suspicion lasts at least, among `size` members, in seconds.
+    """Return the minimum suspicion timeout for `size` members, in seconds.
 
     Examples
     --------
@@ -218,13 +218,13 @@ def shortest_s(config: SwimConfig, size: int) -> float:
 
 
 def confirmations_needed(config: SwimConfig, size: int) -> int:
-    """Return how many others must confirm until a suspicion is as short as it gets."""
+    """Return how many confirmations reduce a suspicion to its minimum timeout."""
     needed = max(0, config.suspicion_mult - 2)
     return needed if config.confirmations and size - 2 >= needed else 0
 
 
 def timeout_s(confirmed: int, needed: int, least_s: float, most_s: float) -> float:
-    """Return how long a suspicion lasts that `confirmed` others share, in seconds.
+    """Return the suspicion timeout after `confirmed` confirmations, in seconds.
 
     Examples
     --------
@@ -238,23 +238,23 @@ def timeout_s(confirmed: int, needed: int, least_s: float, most_s: float) -> flo
 
 
 class Door:
-    """Lets newcomers in, or not.
+    """Admission control for new members.
 
-    A cluster without keys takes in whoever asks, but can make crowds expensive: a
-    stranger's word is not enough, it must take our call and show its table; one address
-    has few names; and of newcomers that we did not ask about, only so many are let in a
-    period. Against members that live and lie, SWIM has nothing. memberlist takes all.
+    A cluster without keys admits any node, but can make a Sybil attack expensive: an
+    unknown sender must accept our connection and send its state; names per address are
+    limited; and unsolicited joins are limited per period. SWIM has no defense against
+    malicious members that stay alive. memberlist admits every node.
     """
 
     def __init__(self, node: Swim) -> None:
         self.node, self.config = node, node.config
-        self.entered = 0  # since `opened_s`, without having been asked about
+        self.entered = 0  # unsolicited joins since `opened_s`
         self.opened_s = 0.0
 
     def require_room(self, newcomer: Alive, *, asked: bool) -> None:
-        """Raise `RemoteProtocolError` if somebody unknown may not come in.
+        """Raise `RemoteProtocolError` unless an unknown member may be admitted.
 
-        `asked` is whether we asked for the table that names the newcomer.
+        `asked` is whether it came in a state sync that we started.
         """
         node, address = self.node, newcomer.address
         if not address[1] or address == node.ctx.me.address:
@@ -271,7 +271,7 @@ class Door:
         self.entered += 1
 
     def _make_room(self, address: Address) -> None:
-        """Forget a former name of whoever is at an address."""
+        """Evict the longest-dead member at an address, or raise if all are up."""
         here = (one for one in self.node.members if one.address == address)
         former = [one for one in here if not one.is_up]
         if not former:

@@ -1,9 +1,9 @@
 """The bodies of memberlist's messages: maps whose keys are the fields of Go structs.
 
-What it shows: memberlist was built before msgpack had a type for bytes and one for
-short texts, so it knows neither 0xc4 (bin) nor 0xd9 (str 8): a name of 32 bytes or
-more must be sent as 0xda (raw 16), and bytes look like text that is no UTF-8. So every
-text is a `Raw` here, which `give` writes, and `take` and `text` read within a bound.
+What it shows: memberlist predates msgpack's types for binary data and for
+short strings, so it knows neither 0xc4 (bin) nor 0xd9 (str 8): a name of 32 bytes or
+more must be sent as 0xda (raw 16), and bytes look like invalid UTF-8 strings. So every
+string is a `Raw` here, which `give` writes, and `take` and `text` read within a bound.
 Source: memberlist's net.go; the msgpack specification of 2011, "raw bytes".
 Read first: ``messages.py``. Read next: ``memberlist.py``.
 """
@@ -32,7 +32,7 @@ class Body(msgspec.Struct, rename="pascal"):
 
 
 class PingBody(Body):
-    """0: ping; the source is there since memberlist 0.2.4."""
+    """Message type 0: ping; the source fields exist since memberlist 0.2.4."""
 
     seq_no: UInt
     node: Raw = NIL
@@ -42,7 +42,7 @@ class PingBody(Body):
 
 
 class IndirectBody(Body):
-    """1: indirect ping."""
+    """Message type 1: indirect ping."""
 
     seq_no: UInt
     target: Raw
@@ -55,14 +55,14 @@ class IndirectBody(Body):
 
 
 class AckBody(Body):
-    """2: ack, and 11: nack, which has no payload."""
+    """Message types 2 (ack) and 11 (nack, which has no payload)."""
 
     seq_no: UInt
     payload: Raw = NIL
 
 
 class BlameBody(Body):
-    """3: suspect, and 5: dead."""
+    """Message types 3 (suspect) and 5 (dead)."""
 
     incarnation: UInt
     node: Raw
@@ -70,7 +70,7 @@ class BlameBody(Body):
 
 
 class AliveBody(Body):
-    """4: alive."""
+    """Message type 4: alive."""
 
     incarnation: UInt
     node: Raw
@@ -81,7 +81,7 @@ class AliveBody(Body):
 
 
 class HeaderBody(Body):
-    """6: what stands before the members of a push/pull."""
+    """Message type 6: the header that precedes the members of a push/pull."""
 
     nodes: UInt
     user_state_len: UInt = 0
@@ -89,7 +89,7 @@ class HeaderBody(Body):
 
 
 class EntryBody(Body):
-    """One member of a push/pull."""
+    """One member's state in a push/pull."""
 
     name: Raw
     addr: Raw
@@ -101,20 +101,20 @@ class EntryBody(Body):
 
 
 class UserBody(Body):
-    """8: what stands before the message of a user, on a stream alone."""
+    """Message type 8: the header of a user message, on streams only."""
 
     user_msg_len: UInt
 
 
 class CompressBody(Body):
-    """9: a whole message, compressed."""
+    """Message type 9: a compressed message."""
 
     algo: UInt
     buf: Raw
 
 
 class FailureBody(Body):
-    """13: why a stream was not taken."""
+    """Message type 13: the reason why a stream was rejected."""
 
     error: Raw
 
@@ -124,19 +124,19 @@ class FailureBody(Body):
 MAX_NAME_BYTES: Final = 128
 
 MAX_META_BYTES: Final = 512
-"""What memberlist allows a member to say about itself."""
+"""memberlist's limit on a member's metadata."""
 
 MAX_PAYLOAD_BYTES: Final = 1024
 
 
 @lru_cache(maxsize=4096)
 def give_host(host: str) -> Raw:
-    """Return a numeric host as four or sixteen bytes."""
+    """Encode an IP address as four or sixteen bytes."""
     return give(ip_address(host).packed)
 
 
 def host_of(raw: Raw) -> str:
-    """Return the host in four or sixteen bytes of network order."""
+    """Decode an IP address from four or sixteen bytes in network order."""
     data = take(raw, 16)
     if len(data) == 4:
         return f"{data[0]}.{data[1]}.{data[2]}.{data[3]}"
@@ -155,21 +155,21 @@ def name_of(raw: Raw) -> str:
 
 
 def id_of(name: str) -> int:
-    """Return the id of whoever has this name: the name itself, or its hash."""
+    """Return a member's id: its name if that is 40 hex digits, else its SHA-1."""
     if len(name) == 40 and not name.strip("0123456789abcdef"):
         return int(name, 16)
     return int.from_bytes(hashlib.sha1(name.encode()).digest(), "big")
 
 
 def source_of(body: PingBody | IndirectBody) -> Address | None:
-    """Return where the sender of a probe says it is; older ones do not say."""
+    """Return a probe's reported source address; older versions send none."""
     if not take(body.source_addr, 16):
         return None
     return host_of(body.source_addr), body.source_port
 
 
 def entry_of(body: EntryBody) -> m.Entry:
-    """Return one member of a table."""
+    """Convert a push/pull body to a member entry."""
     return m.Entry(
         name_of(body.name),
         (host_of(body.addr), body.port),
@@ -181,7 +181,7 @@ def entry_of(body: EntryBody) -> m.Entry:
 
 
 def body_of(entry: m.Entry) -> EntryBody:
-    """Return the body of one member of a table."""
+    """Convert a member entry to a push/pull body."""
     host, port = entry.address
     return EntryBody(
         give(entry.node.encode()),
@@ -194,10 +194,10 @@ def body_of(entry: m.Entry) -> EntryBody:
     )
 
 
-# Old msgpack: byte strings, and where a value ends.
+# Old msgpack: encoding byte strings, and finding the end of a value.
 
 MAX_TABLES: Final = 4
-"""Maps and arrays of one value at most; memberlist has one."""
+"""Maximum maps and arrays in one value; memberlist's have one."""
 
 INCOMPLETE: Final = -1
 _SIZES: Final = {
@@ -208,7 +208,7 @@ _LENGTHS: Final = {0xD9: 1, 0xDA: 2, 0xDB: 4, 0xC4: 1, 0xC5: 2, 0xC6: 4}
 
 
 def give(data: bytes) -> Raw:
-    r"""Return bytes as a value of old msgpack.
+    r"""Encode bytes as an old-style msgpack raw value.
 
     Examples
     --------
@@ -222,7 +222,7 @@ def give(data: bytes) -> Raw:
 
 
 def take(raw: Raw, most_bytes: int) -> bytes:
-    r"""Return the bytes in a value, be it old raw, new text, new bytes or nil.
+    r"""Decode the bytes of a msgpack value: old raw, str, bin or nil.
 
     Examples
     --------
@@ -242,7 +242,7 @@ def take(raw: Raw, most_bytes: int) -> bytes:
 
 
 def text(raw: Raw, most_bytes: int) -> str:
-    """Return the text in a value."""
+    """Decode a msgpack value as UTF-8 text."""
     try:
         return take(raw, most_bytes).decode()
     except UnicodeDecodeError as error:
@@ -250,17 +250,17 @@ def text(raw: Raw, most_bytes: int) -> str:
 
 
 def end_of(data: bytes | bytearray, at: int = 0) -> int:
-    r"""Return where the value that begins at `at` ends, or `INCOMPLETE`.
+    r"""Return the end offset of the value that starts at `at`, or `INCOMPLETE`.
 
-    Raises `RemoteProtocolError` if it has more maps inside than anything memberlist
-    sends.
+    Raises `RemoteProtocolError` if the value has more nested maps than any memberlist
+    message.
 
     Examples
     --------
     >>> end_of(b"\x81\xa1x\x05\xff"), end_of(b"\x81\xa1x")
     (4, -1)
     """
-    values, tables, size = 1, 0, len(data)  # values that are still to be passed
+    values, tables, size = 1, 0, len(data)  # values left to skip
     while values:
         if at >= size:
             return INCOMPLETE
@@ -285,21 +285,21 @@ def end_of(data: bytes | bytearray, at: int = 0) -> int:
     return at if at <= size else INCOMPLETE
 
 
-# Tags: what a member says about itself, as serf writes it into `meta`.
+# Tags: a member's key-value metadata, as serf encodes it in `meta`.
 #
-# A byte 0xff, then a map from text to text. Whoever speaks another dialect above
-# memberlist puts something else there, which is kept and passed on as it is.
+# A byte 0xff, then a map from string to string. Other applications of memberlist put
+# different data there, which is stored and forwarded unchanged.
 
 MAGIC: Final = 0xFF
 
 MAX_TAGS: Final = 15
-"""Pairs that fit the short form of a map."""
+"""Maximum tags: the number of pairs in a msgpack fixmap."""
 
 
 def pack_tags(tags: Iterable[tuple[str, str]], most_bytes: int) -> bytes:
-    r"""Return tags as bytes, none for no tags.
+    r"""Encode tags as bytes; empty if there are none.
 
-    Raises `LocalProtocolError` if they are more than fit.
+    Raises `LocalProtocolError` if they are too many or too long.
 
     Examples
     --------

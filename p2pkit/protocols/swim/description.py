@@ -56,7 +56,7 @@ def _answer_queries(stage: Stage) -> Script:
 
 
 def _probe_or_crash(stage: Stage) -> Script:
-    """Ping a member; now and then crash the last node until all have noticed."""
+    """Ping a member; periodically crash the last node and wait for detection."""
     victim = stage[-1]
     others = [one for one in stage.alive if one.index != victim.index]
     if stage.number % CRASH_EVERY != 1 or not victim.is_alive or "down" in stage.memory:
