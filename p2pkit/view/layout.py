@@ -683,10 +683,10 @@ def _with_bits(graph: Overlay, bits: int) -> Overlay:
 
 
 def id_bits(graph: Overlay) -> int:
-    """Return how many bits ids have: as the graph says, or as its ids suggest.
+    """Return the id length in bits, as stored in the graph or inferred from its ids.
 
-    Ids are spread evenly, so among n of them one has the first bit set, but for one
-    graph in 2**n.
+    Ids are uniformly distributed, so at least one of n has the top bit set, except with
+    probability 2**-n.
     """
     said = graph.graph.get("id_bits")
     if said:

@@ -1,8 +1,7 @@
-"""`watch`: a cluster's overlay while it lives, in a cell or in the browser.
+"""`watch`: a live view of a running cluster's overlay, in a notebook or a browser.
 
-The same view falls back to a still picture where there is no front end: under
-nbclient, nbval and nbconvert. So a notebook runs everywhere, and a saved one shows
-something.
+Without a front end (nbclient, nbval, nbconvert) the view falls back to a still picture,
+so that a notebook runs everywhere and a saved one still has output.
 """
 
 from __future__ import annotations
@@ -47,30 +46,28 @@ def watch(
     Parameters
     ----------
     cluster : Cluster
-        What to watch, on either carrier. A graph, as ``cluster.graph()`` returns it,
-        does not live: it gives a still. A finished `Run` of a scenario or a lab opens
-        as a recording.
+        A real or virtual cluster. A graph from ``cluster.graph()`` is static and gives
+        a still. A finished `Run` of a scenario or a lab opens as a recording.
     path : optional
-        A lookup, a rumor, ... to play at once, see `LiveView.play`.
+        A lookup, a rumor, ... to play immediately; see `LiveView.play`.
     layout : str or mapping, optional
-        As for `still`; chosen by the kinds of edges if not given.
+        As for `still`; by default chosen from the edge kinds.
     color_by, size_by : str
-        What colors and sizes nodes: ``state`` (colors alone), ``load`` (messages a
-        second), ``traffic`` (bytes a second), ``degree`` (how full its table is),
-        ``in-degree`` (how many know it).
+        The quantity shown by node color and size: ``state`` (color only), ``load``
+        (messages per second), ``traffic`` (bytes per second), ``degree`` (routing
+        table size) or ``in-degree`` (number of nodes that know it).
     where : {"auto", "cell", "browser", "still"}
-        In the notebook's cell, on a page of its own, or as a still picture. By itself
-        it is the cell where a front end shows it, a still where a program runs the
-        notebook, and elsewhere a page whose address is printed.
+        In the notebook cell, on a separate page, or as a still picture. ``auto`` uses
+        the cell in an interactive notebook, a still in a notebook run by a program,
+        and otherwise a page whose URL is printed.
     port : int
-        The page's port; 0 takes any free one.
+        The page's port; 0 picks a free one.
     speed : float
-        For virtual time: how many of its seconds pass in one of ours while it runs.
+        In virtual time, the simulated seconds per wall-clock second.
     show : bool
-        Whether it is shown at once; else `LiveView.show` does it.
+        Whether to display the view immediately; otherwise call `LiveView.show`.
     **settings
-        What else the view begins with: `kinds`, `paused`, `at_s`, `selected`,
-        `show_dead`.
+        Other initial settings: `kinds`, `paused`, `at_s`, `selected`, `show_dead`.
 
     Raises
     ------
@@ -79,7 +76,7 @@ def watch(
     ClusterError
         If the cluster is closed.
     TransportError
-        If the page's port is taken.
+        If the page's port is in use.
     """
     if hasattr(cluster, "playback"):  # a finished run opens paused at its start
         cluster = cluster.playback()
@@ -124,9 +121,9 @@ def _has_widgets() -> bool:
 class LiveView:
     """A live view of an overlay, as returned by `watch`.
 
-    Its settings are attributes, to read and to set: `color_by`, `size_by`, `kinds`,
-    `paused`, `at_s`, `selected` and `show_dead`, see `watch`. Every control of the
-    view is one of these, or a call of the cluster.
+    Its settings are writable attributes: `color_by`, `size_by`, `kinds`, `paused`,
+    `at_s`, `selected` and `show_dead`; see `watch`. Every control in the view sets one
+    of these or calls a method of the cluster.
     """
 
     def __init__(
@@ -144,7 +141,7 @@ class LiveView:
         self._session: Session | None = None
         self._page: Page | None = None
         self._cell = Cell(self.__repr__, self._still)
-        self._path: Any = None  # what a still shows
+        self._path: Any = None  # the path to draw on a still
         if form == "still":
             return
         self._session = Session(cluster, layout, settings, speed)
@@ -165,7 +162,7 @@ class LiveView:
 
             self._cell.widget = OverlayWidget(self._session)
             self._session.follow(Keepsake(self._cell.name, self._cell.html))
-            # The kernel's end is the end of the widget: leave a picture behind.
+            # The widget dies with the kernel, so replace it with a still at exit.
             atexit.register(self.freeze)
 
     def _record(self, folder: Path) -> None:
@@ -191,7 +188,7 @@ class LiveView:
     def attach(self, cluster: Any) -> None:
         """Show another cluster in the same cell or page; the caller closes the old one.
 
-        A scene in virtual time starts running, also if it is the cluster shown.
+        A scene in virtual time starts running, even if it is already being shown.
         """
         if self._session is not None:
             self._session.attach(cluster)
@@ -208,12 +205,12 @@ class LiveView:
         Parameters
         ----------
         titles : mapping of str to str
-            What the menu shows for each name.
+            The menu title for each protocol name.
         current : str
             The name of the protocol that is shown.
         switch : callable
-            Called in a worker thread with a name and whether time shall be virtual. It
-            starts a cluster and calls `attach`; what it raises is shown in the view.
+            Called in a worker thread with a name and whether to use virtual time. It
+            starts a cluster and calls `attach`; any exception is shown in the view.
         """
         if self._session is not None:
             self._session.offer(Menu(dict(titles), current, switch))
@@ -244,25 +241,24 @@ class LiveView:
         Parameters
         ----------
         what : Record, id, window or list
-            What `observe.paths.hops_of` takes, such as a record of
-            ``cluster.trace``.
+            Anything `observe.paths.hops_of` accepts, such as a ``cluster.trace``
+            record.
         speed : float, optional
-            1 is real time, 0.01 a hundredth of it; so that it takes some seconds if
-            not given.
+            1 is real time, 0.01 a hundredth of it. By default it takes a few seconds.
         step : bool
-            Whether it waits for the view's buttons, hop by hop.
+            Whether to advance one hop at a time with the view's buttons.
         """
         if self._session is not None:
             self._session.play(what, speed, step=step)
             return self
         self._path = what
-        self._cell.recording = ""  # from here on the still says more: it has the path
+        self._cell.recording = ""  # only the still has the path, so prefer it
         if self._cell.is_shown:
             self.show()
         return self
 
     def relayout(self, layout: str | None = None) -> Self:
-        """Lay the overlay out anew, by another layout if one is named, see `watch`."""
+        """Recompute the layout, switching to `layout` if given; see `watch`."""
         if self._session is not None:
             self._session.catch_up()
             self._session.relayout(layout)
@@ -271,13 +267,13 @@ class LiveView:
         return self
 
     def still(self) -> Still:
-        """Return the picture of this moment, or of the last one."""
+        """Return a still picture of the current state, or the last one seen."""
         if self._session is not None:
             self._session.catch_up()
         return self._still()
 
     def freeze(self) -> Self:
-        """Put a still picture in the view's place in the notebook; close the view."""
+        """Replace the view in the notebook with a still picture, and close it."""
         atexit.unregister(self.freeze)
         if self._session is not None:
             self._session.catch_up()
@@ -299,7 +295,7 @@ class LiveView:
             self._page.close()
 
     def save(self, path: str | Path, *, autoplay: bool = False) -> Path:
-        """Write the run so far as a page to scrub and play, or a picture.
+        """Save the run so far as a playable HTML page, or as a picture.
 
         Parameters
         ----------
@@ -386,9 +382,9 @@ def _check_page(path: Path) -> None:
 
 
 class Cell:
-    """Shows a view in the notebook's cell, once, and can show something else there.
+    """A view's output in a notebook cell, displayed once and replaceable later.
 
-    `said`: returns what the view is in words. `draw`: returns the still of this moment.
+    `said` returns the view's plain-text form. `draw` returns its current still.
     """
 
     def __init__(self, said: Callable[[], str], draw: Callable[[], Still]) -> None:
@@ -400,28 +396,28 @@ class Cell:
 
     @property
     def is_shown(self) -> bool:
-        """Whether the view has a place in the notebook."""
+        """Whether the view has been displayed in the notebook."""
         return self._shown_in is not None
 
     def show(self) -> None:
-        """Show the view where we are."""
+        """Display the view in the current cell."""
         shell = notebook()
         if shell is not None:
             self._display(self.bundle())
             self._shown_in = shell.execution_count
 
     def show_value(self) -> None:
-        """Show the view as the value of a cell, unless it is there already."""
+        """Display the view as a cell's value, unless that cell already shows it."""
         shell = notebook()
         if shell is None or self._shown_in != shell.execution_count:
             self._display(self.bundle())
 
     def freeze(self) -> None:
-        """Put the still in the view's place."""
+        """Replace the displayed view with its still."""
         self._display(self._still(), update=True)
 
     def bundle(self) -> dict[str, Any]:
-        """Return the view by MIME type: the widget, the still, and words."""
+        """Return the MIME bundle: the widget, the still, and plain text."""
         bundle = self._still()
         if self.widget is not None:
             shown: Any = self.widget._repr_mimebundle_()
@@ -433,8 +429,8 @@ class Cell:
         """Return the still as HTML."""
         if self.recording:
             return self.recording
-        # `p2pkit lab` tells by these marks whose picture it is, and whether its kernel
-        # still runs; a still that never was alive needs none.
+        # `p2pkit lab` uses these attributes to identify the view and to check that its
+        # kernel still runs. A still without a widget needs none.
         image = self._draw()._repr_html_()
         if self.widget is None:
             return image
@@ -451,15 +447,15 @@ class Cell:
         show(bundle, raw=True, display_id=self.name)
 
 
-# Where we run: in a notebook that shows widgets, in one that cannot, or elsewhere.
+# Environment detection: an interactive notebook, a headless one, or no notebook.
 
 
 def has_front_end(shell: Any) -> bool:
-    """Whether a user looks at the notebook, rather than a program running it.
+    """Return whether the notebook has an interactive front end.
 
-    Measured: JupyterLab and Notebook 7 name the cell in the metadata of each request,
-    VS Code leaves its mark among the names; nbclient, and so nbval and nbconvert, do
-    neither.
+    As measured: JupyterLab and Notebook 7 put the cell id in each request's metadata,
+    and VS Code defines a variable in the user namespace. nbclient, and therefore nbval
+    and nbconvert, does neither.
     """
     if "__vsc_ipynb_file__" in shell.user_ns:
         return True
@@ -468,7 +464,7 @@ def has_front_end(shell: Any) -> bool:
 
 
 def has_screen() -> bool:
-    """Tell whether a browser has a screen; a text browser would take our terminal."""
+    """Return whether there is a display; a text browser would take the terminal."""
     if os.environ.get("CI") or os.environ.get("PYTEST_CURRENT_TEST"):
         return False
     if sys.platform in ("win32", "darwin"):

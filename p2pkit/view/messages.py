@@ -1,8 +1,8 @@
-"""What crosses between a view in a browser and this process: JSON, both ways.
+"""The JSON messages exchanged between a view in a browser and this process.
 
 A view receives ``hello`` (the whole state), ``frames``, ``set``, ``reply``, ``play``,
 ``places``, ``about`` and ``ended``. It sends ``hello``, ``set``, ``clear`` and
-``command``, see `view.commands`. The page and the notebook carry the same messages.
+``command``, see `view.commands`. The page and the notebook use the same messages.
 """
 
 from __future__ import annotations
@@ -37,14 +37,14 @@ COLORS: dict[str, Any] = {
     "other": picture.OTHER_COLOR,
     "dark": picture.ON_DARK,
 }
-"""The colors of a live view: those of every other picture."""
+"""The live view's palette, shared with all other pictures."""
 
 MARK_FIELDS = ("kind", "source", "target", "label", "at_s", "took_s", "ok")
-"""What a view receives of every mark; it asks for the content of a clicked one."""
+"""The fields of a mark that are sent to a view; content is fetched on a click."""
 
 
 def plain_frame(frame: Frame) -> dict[str, Any]:
-    """Return a frame as JavaScript can hold it: its numbers have only 53 bits."""
+    """Return a frame as plain data for JavaScript, whose integers have 53 bits."""
     plain = {name: getattr(frame, name) for name in frame.__struct_fields__}
     plain["nodes"] = [_plain_node(node) for node in frame.nodes]
     plain["marks"] = [
@@ -68,13 +68,13 @@ def encoded(message: Mapping[str, Any]) -> str:
 def play_message(
     hops: Iterable[Hop], speed: float, title: str, *, step: bool
 ) -> dict[str, Any]:
-    """Return a path for a view to play."""
+    """Return the message that makes a view play a path."""
     rows = [msgspec.to_builtins(hop) for hop in hops]
     return {"type": "play", "hops": rows, "speed": speed, "title": title, "step": step}
 
 
 def sentence(error: BaseException) -> str:
-    """Return what a view says of an error, in one line."""
+    """Return a one-line error message for display in a view."""
     told = " ".join(str(error).split()) or type(error).__name__
     return told if isinstance(error, P2PError) else f"{type(error).__name__}: {told}"
 
@@ -82,7 +82,7 @@ def sentence(error: BaseException) -> str:
 # Settings: validated, and the same in every tab and cell that shows a view.
 
 QUANTITIES = ("state", "load", "traffic", "degree", "in-degree")
-"""What can color nodes; sizes too, but for state."""
+"""The quantities that can set node color; all but ``state`` can also set size."""
 
 DEFAULTS: dict[str, Any] = {
     "color_by": "state",
@@ -93,9 +93,9 @@ DEFAULTS: dict[str, Any] = {
     "selected": None,
     "show_dead": True,
 }
-"""Every setting: what colors and sizes nodes; kinds of edges shown (all if None);
-whether the picture is paused, and at which moment of the run; the selected node, or two
-names with a space between them for a link; whether dead nodes are drawn."""
+"""The settings and their defaults: the quantities for node color and size; the edge
+kinds shown (None for all); whether the view is paused, and at what run time; the
+selected node, or two space-separated names for a link; whether to draw dead nodes."""
 
 
 class Settings:
@@ -113,9 +113,9 @@ class Settings:
         return dict(self._values)
 
     def change(self, changes: dict[str, Any]) -> None:
-        """Take over some settings, or none of them.
+        """Apply all of the given changes, or none of them.
 
-        Raises `LocalProtocolError` if there is no such setting, or no such value of it.
+        Raises `LocalProtocolError` for an unknown setting or an invalid value.
         """
         for name, value in changes.items():
             check(name, value)

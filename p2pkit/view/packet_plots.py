@@ -1,9 +1,9 @@
-"""Plots of packets: what a capture weighs, over time, by node, by pair, by layer.
+"""Plots of a capture's traffic volume: over time, by node, by pair and by layer.
 
-Each returns matplotlib's axes, those given as `ax` or new ones, so a cell can set a
-title that states its finding. The functions behind them give the same numbers. All
-count bytes on the wire, headers and all, where `view.series` counts what nodes say.
-Where packets are asked for, a capture will do, or its table, or a part of that.
+Each returns the matplotlib axes passed as `ax`, or new ones, so a cell can set a title
+that states its finding. Companion functions return the plotted numbers. All count wire
+bytes, including headers, whereas `view.series` counts payloads. A `packets` argument
+may be a capture, its table, or a subset of that table.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ LAYER_LOOKS = (
     ("#31688e", ""), ("#c46a00", "//"), ("#b8c9d6", ".."), ("#777777", "xx"),
     ("#ffffff", "--"),
 )  # fmt: skip
-"""Color and hatching of each layer, as `LAYERS` orders them."""
+"""Color and hatching of each layer, in the order of `LAYERS`."""
 
 MOST_NAMES = 32
-"""Names along an axis that can be read."""
+"""Maximum number of node names along an axis, to keep them legible."""
 
 
 def bytes_per_second(
@@ -40,7 +40,7 @@ def bytes_per_second(
 ) -> Axes:
     """Plot the bytes per second on the wire, by message type.
 
-    `step_s` is the length of a step; a fiftieth of the whole if not given.
+    `step_s` is the bin width, by default 1/50 of the duration.
     """
     ax = draw_rates(byte_rates(packets, step_s), axes_or_new(ax))
     ax.set_ylabel("bytes/s on the wire")
@@ -51,7 +51,7 @@ def bytes_per_second(
 def overhead(ledgers: Mapping[str, Ledger], ax: Axes | None = None) -> Axes:
     """Plot the wire bytes per useful byte, by layer, with a bar per capture.
 
-    `ledgers` are what ``packets.ledger()`` gave, by what to call each.
+    `ledgers` maps each bar's label to a result of ``packets.ledger()``.
     """
     parts = overheads(ledgers)
     ax = axes_or_new(ax)
@@ -107,10 +107,7 @@ def sizes(packets: Any, ax: Axes | None = None) -> Axes:
 
 
 def talkers(packets: Any, most: int = 10, ax: Axes | None = None) -> Axes:
-    """Draw the pairs with the most bytes between them, both ways, largest on top.
-
-    There are `most` pairs at most.
-    """
+    """Draw the `most` pairs that exchanged the most bytes, largest on top."""
     found = top_talkers(packets, most)
     ax = axes_or_new(ax)
     rows = range(len(found))
@@ -120,7 +117,7 @@ def talkers(packets: Any, most: int = 10, ax: Axes | None = None) -> Axes:
     )
     for row, (_, _, count, size) in zip(rows, found, strict=True):
         ax.annotate(f" {count:,}", (size / 1000, row), va="center", fontsize=8)
-    ax.margins(x=0.12)  # room for the counts
+    ax.margins(x=0.12)  # leave space for the counts
     ax.invert_yaxis()
     ax.set_xlabel("kB on the wire, both ways; beside each bar its packets")
     ax.set_title("Who talks most")
@@ -145,7 +142,7 @@ def matrix(packets: Any, ax: Axes | None = None) -> Axes:
 
 
 def _name_ticks(set_ticks: Any, names: list[str], rotation: int = 0) -> None:
-    """Name the places along an axis: every one, or few enough to be read."""
+    """Label an axis with node names, skipping some if there are too many."""
     step = -(-len(names) // MOST_NAMES) or 1
     places = list(range(0, len(names), step))
     set_ticks(
@@ -153,7 +150,7 @@ def _name_ticks(set_ticks: Any, names: list[str], rotation: int = 0) -> None:
     )
 
 
-# --- the numbers behind them ----------------------------------------------------------
+# --- the data behind the plots --------------------------------------------------------
 
 LAYERS = {
     "said": "what nodes said",
@@ -162,18 +159,18 @@ LAYERS = {
     "control": "openings, acknowledgments, endings",
     "others": "others",
 }
-"""What groups of a ledger are called in a legend."""
+"""The legend label of each ledger group."""
 
 
 class NodeBytes(NamedTuple):
-    """What one node sent and received, in bytes on the wire."""
+    """The wire bytes that one node sent and received."""
 
     up: int
     down: int
 
 
 def table_of(packets: Any) -> pd.DataFrame:
-    """Return the table of packets behind a capture; of a table, itself."""
+    """Return a capture's packet table; a table is returned unchanged."""
     table = packets.table() if hasattr(packets, "table") else packets
     if not hasattr(table, "columns") or "wire_bytes" not in table.columns:
         reason = (
@@ -188,9 +185,8 @@ def table_of(packets: Any) -> pd.DataFrame:
 def byte_rates(packets: Any, step_s: float | None = None) -> Rates:
     """Return the bytes per second on the wire, by message type.
 
-    Packets of TCP are called by what they do: ``tcp data``, ``tcp ack``, ...
-
-    `step_s` is the length of a step; a fiftieth of the whole if not given.
+    TCP packets are labeled by function: ``tcp data``, ``tcp ack``, ... `step_s` is the
+    bin width, by default 1/50 of the duration.
     """
     table = table_of(packets)
     if not len(table):
@@ -213,7 +209,7 @@ def byte_rates(packets: Any, step_s: float | None = None) -> Rates:
 
 
 def kinds_of(table: pd.DataFrame) -> pd.Series[Any]:
-    """Return what to call each packet in a legend: its type, or what TCP does."""
+    """Return each packet's legend label: its message type or its TCP function."""
     types, protocols = table.type.astype(str), table.protocol.astype(str)
     is_tcp = protocols == "tcp"
     names: pd.Series[Any] = types.where(~is_tcp, "tcp " + types)
@@ -239,10 +235,7 @@ def packet_sizes(packets: Any) -> dict[int, int]:
 
 
 def top_talkers(packets: Any, most: int = 10) -> list[tuple[str, str, int, int]]:
-    """Return the pairs with the most bytes: two names, packets and bytes, both ways.
-
-    There are `most` pairs at most.
-    """
+    """Return the `most` busiest pairs as (name, name, packets, bytes), both ways."""
     table = table_of(packets)
     groups = table.groupby(["source", "destination"], observed=True).wire_bytes
     sums = groups.agg(["size", "sum"]).reset_index()
@@ -269,11 +262,10 @@ def who_to_whom(packets: Any) -> pd.DataFrame:
 
 
 def overheads(ledgers: Mapping[str, Ledger]) -> dict[str, dict[str, float]]:
-    """Return what each useful byte cost on the wire, by layer, for several captures.
+    """Return the wire bytes per useful byte, by layer, for several captures.
 
-    Useful is what nodes said, by their own counters; what they said and never sent
-    counts as said. The parts of one capture add up to its bytes on the wire for each
-    byte that was said.
+    Useful bytes are the payload according to the nodes' counters, even if it never
+    reached the wire. A capture's parts add up to its wire bytes per payload byte.
     """
     found = {}
     for name, ledger in ledgers.items():

@@ -1,10 +1,10 @@
-"""The page: a small server on loopback that shows a view in any browser.
+"""A small loopback HTTP server that shows a view in any browser.
 
-It listens on 127.0.0.1 alone and answers only who knows the random token in its
-address. It also checks Host and Origin, so that no other page in the same browser can
-ask it, neither directly nor by a name that points here. Names of the loopback are no
-such names, whatever the port, for ssh and editors forward pages to another one. Frames
-go down as server-sent events; what is clicked comes up by POST.
+It listens only on 127.0.0.1 and requires the random token from its URL. It also checks
+Host and Origin, so that other pages in the same browser cannot reach it, directly or by
+DNS rebinding. Loopback host names are accepted with any port, because ssh and editors
+forward to a different one. Frames are sent as server-sent events; user actions arrive
+as POST requests.
 """
 
 from __future__ import annotations
@@ -32,16 +32,16 @@ if TYPE_CHECKING:
 
 HOST = "127.0.0.1"
 START_S = 10.0
-"""Seconds that the server's thread may take until it listens, or to end."""
+"""Timeout for the server's thread to start listening, or to stop."""
 
 MOST_WAITING = 100
-"""Messages that wait for a slow tab, five seconds of them; then it begins anew."""
+"""Maximum messages queued for a slow tab (five seconds); beyond it, the tab resyncs."""
 
 MOST_BYTES = 64 * 1024
-"""Length of the longest message that a view may send."""
+"""Maximum size of a message from a view."""
 
 ALIVE_S = 15.0
-"""Seconds of silence after which an empty comment tells whether a tab is there."""
+"""Idle seconds after which an empty comment is sent to detect a closed tab."""
 
 HEADERS = {
     "Cache-Control": "no-store",
@@ -61,7 +61,7 @@ class Tab:
         self.is_behind = self.is_ended = False
 
     def send(self, text: str) -> None:
-        """Queue a message; a tab that lets too many wait is to begin anew."""
+        """Queue a message; on overflow, mark the tab as needing to reconnect."""
         if len(self._waiting) >= MOST_WAITING:
             self._waiting.clear()
             self.is_behind = True
@@ -78,7 +78,7 @@ class Tab:
             self._loop.call_soon_threadsafe(self._news.set)
 
     async def next(self) -> str | None:
-        """Return the next message; None if nothing came for a while."""
+        """Return the next message, or None if none arrives within `ALIVE_S`."""
         while not self._waiting and not self.is_behind and not self.is_ended:
             self._news.clear()
             try:
@@ -90,10 +90,10 @@ class Tab:
 
 
 class Page:
-    """A page that shows a session; a context manager.
+    """An HTTP server that shows `session`; a context manager.
 
-    `session`: what is shown. `port`: port to listen on; 0 takes any free one. Raises
-    `TransportError`: on entering, if the port is taken.
+    It listens on `port`, or on a free port if that is 0. Entering raises
+    `TransportError` if the port is in use.
     """
 
     def __init__(self, session: Session, port: int = 0) -> None:
@@ -105,7 +105,7 @@ class Page:
 
     @property
     def url(self) -> str:
-        """The page's address, token included: it allows looking and clicking."""
+        """The page's URL, including the token that grants viewing and control."""
         return f"http://{HOST}:{self.port}/?token={self.token}"
 
     def __enter__(self) -> Self:
@@ -126,7 +126,7 @@ class Page:
         self.close()
 
     def close(self) -> None:
-        """End the server; open pages say that there is no answer any more."""
+        """Stop the server; open pages then report that it does not respond."""
         if self._thread is not None:
             self._server.should_exit = True
             for tab in list(self._tabs):
@@ -190,7 +190,8 @@ class Page:
         tab = Tab(loop)
         self._tabs.append(tab)
         try:
-            # Making the opening takes a moment, in which other tabs want frames.
+            # Build the initial state in a thread, so that other tabs keep getting
+            # frames.
             await loop.run_in_executor(None, self.session.join, tab)
             while not self._server.should_exit:
                 text = await tab.next()
@@ -198,7 +199,7 @@ class Page:
                     return
                 yield f"data: {text}\n\n" if text is not None else ":\n\n"
                 if tab.is_behind:
-                    return  # the browser comes back by itself, and begins anew
+                    return  # the browser reconnects and gets the full state
         finally:
             self._tabs.remove(tab)
             self.session.leave(tab)
@@ -209,12 +210,12 @@ class Page:
         message = await _message(request)
         if message is None:
             return Empty(status_code=400, headers=HEADERS)
-        # To every tab: only the one that asked takes a reply.
+        # Broadcast the reply; only the tab that sent the request accepts it.
         self.session.hear(message, self.session.tell_text)
         return Empty(status_code=204, headers=HEADERS)
 
     def _why_not(self, request: Request) -> str:
-        """Return why a request is refused; empty if it is not."""
+        """Return the reason for rejecting a request, or "" to accept it."""
         token = request.query_params.get("token", "")
         if not secrets.compare_digest(token.encode(), self.token.encode()):
             return "This page needs its whole address, including the token."
@@ -228,7 +229,7 @@ class Page:
                 "token; or watch the cluster in a notebook's cell."
             )
         origin = request.headers.get("origin")
-        # A browser says so itself, where a forwarder has given the page another name.
+        # Behind a forwarder that renames the host, rely on the browser's own header.
         is_own = request.headers.get("sec-fetch-site") == "same-origin"
         if origin in (None, f"http://{host}", f"https://{host}") or is_own:
             return ""
@@ -236,7 +237,7 @@ class Page:
 
 
 async def _message(request: Request) -> dict[str, Any] | None:
-    """Return what a view said; None if it is too long, or no JSON object."""
+    """Return the request's JSON object; None if it is too long or malformed."""
     body = b""
     async for part in request.stream():
         body += part
@@ -250,7 +251,7 @@ async def _message(request: Request) -> dict[str, Any] | None:
 
 
 def is_loopback(host: str) -> bool:
-    """Whether a Host header, with a port or not, names the machine that it comes from.
+    """Return whether a Host header, with or without a port, names a loopback host.
 
     Examples
     --------

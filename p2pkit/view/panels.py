@@ -1,4 +1,4 @@
-"""What the side panel shows of a node, a link and a message, as plain data.
+"""The side panel's content for a node, a link or a message, as plain data.
 
 A panel is a list of sections. A section has a `title`, and either `text` or a table:
 `columns`, and `rows` with `cells` and the `nodes` that each row refers to.
@@ -24,10 +24,10 @@ MAX_RECENT = 12
 """Maximum messages listed for a node."""
 
 MAX_FLIGHTS = 300
-"""Maximum messages in flight that are drawn, the next to arrive."""
+"""Maximum in-flight messages drawn; those that arrive first are chosen."""
 
 MIN_ID = 1 << 48
-"""Smaller numbers in a message are not taken for node ids."""
+"""The smallest integer in a message that is displayed as a node id."""
 
 
 def node_sections(desk: Desk, name: str) -> list[Section]:
@@ -118,7 +118,7 @@ def content(
 
 
 def _named(value: Any, names: Any) -> str:
-    """Return a value in terms of node names or as text; empty if it is neither."""
+    """Format a value with node names or as text; return "" if neither applies."""
     match value:
         case Contact():
             return str(names.of_contact(value))

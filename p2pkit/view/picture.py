@@ -1,7 +1,7 @@
-"""Pictures: dots, lines and a legend, before anybody draws them.
+"""The renderer-independent model of a picture: dots, lines and a legend.
 
-One picture serves the SVG that stays in a saved notebook, and the page that can be
-dragged. `view.drawing` gives everything its pixels.
+The same picture is rendered as the SVG in a saved notebook and as the interactive page.
+`view.svg` converts it to pixels.
 """
 
 from __future__ import annotations
@@ -37,26 +37,26 @@ if TYPE_CHECKING:
     Overlay = nx.DiGraph[str]
 
 MOST_EDGES = 3000
-"""Edges drawn at most; more make a gray disc, and a page that drags its feet."""
+"""Maximum edges drawn; more merge into a gray disc and slow down the page."""
 
 MOST_LABELS = 80
-"""Nodes up to which each has its name beside it."""
+"""Maximum number of nodes for which every node is labeled."""
 
 THE_KEY = "the key"
-"""What places that are given call the place of the key that a path is about."""
+"""The name under which a mapping of positions holds that of a path's target key."""
 
 POISONED = "poisoned entry"
-"""The kind as which an edge from an honest node to an attacker is drawn."""
+"""The edge kind used to draw an edge from an honest node to an attacker."""
 
 ColorBy = str | Mapping[str, float]
 """``in-degree``, ``degree``, ``load``, ``traffic``, or a number for each name."""
 
 
 class Dot(NamedTuple):
-    """A node: where it is, how it looks, and what is said of it.
+    """A node as drawn: its position, style and tooltip.
 
     `shape` is dot, square, diamond, cross, triangle, triangleDown, hexagon or star;
-    `size` a factor, 1 for the usual size.
+    `size` is a scale factor, 1 for the normal size.
     """
 
     name: str
@@ -71,7 +71,7 @@ class Dot(NamedTuple):
 
 
 class Strand(NamedTuple):
-    """The edges of one kind, and how they look."""
+    """The edges of one kind, with their line style."""
 
     kind: str
     color: str
@@ -80,10 +80,10 @@ class Strand(NamedTuple):
 
 
 class Entry(NamedTuple):
-    """A line of the legend.
+    """One legend entry.
 
-    `mark` is a shape of nodes, or line, dash, edge, ramp or sizes; `color` of a
-    ramp all its colors, of an edge its color and dashes, with commas between.
+    `mark` is a node shape, or line, dash, edge, ramp or sizes. `color` is a
+    comma-separated list for a ramp (its colors) and for an edge (color and dashes).
     """
 
     mark: str
@@ -92,7 +92,7 @@ class Entry(NamedTuple):
 
 
 class Line(NamedTuple):
-    """A hop as it is drawn."""
+    """One hop of a path, as drawn."""
 
     source: str
     target: str
@@ -104,11 +104,11 @@ class Line(NamedTuple):
 
 
 class Picture(NamedTuple):
-    """All that is drawn.
+    """The complete content of a picture.
 
-    `edges` are pairs of names, and `strands` the same pairs by kind; `target` is a
-    key's place; `layout` a name, empty for places that were given; `backdrop` the
-    branches of a tree of prefixes.
+    `edges` are pairs of names, and `strands` the same pairs grouped by kind. `target`
+    is the key's position. `layout` is the layout's name, empty if positions were given.
+    `backdrop` holds the branches of a prefix tree.
     """
 
     dots: tuple[Dot, ...]
@@ -123,7 +123,7 @@ class Picture(NamedTuple):
 
     @property
     def is_round(self) -> bool:
-        """Whether the nodes stand on a circle: lines may bend into its middle."""
+        """Whether the nodes lie on a circle, so that lines may curve inward."""
         return all(abs(hypot(*dot.place) - 1) < 0.01 for dot in self.dots)
 
 
@@ -165,13 +165,13 @@ def picture(
 
 
 def key_of(path: Any) -> int | None:
-    """Return the key that an operation was about, if the path is one's."""
+    """Return the target key if the path is a finished operation, else None."""
     event = path.event if isinstance(path, Record) else path
     return event.target or None if isinstance(event, Finished) else None
 
 
 def _rings(hops: Sequence[Hop], lines: Sequence[Line]) -> dict[str, tuple[str, float]]:
-    """Return color and width of the rim of each node that the path touches."""
+    """Return the border color and width of each node on the path."""
     wide = 2.5 * thinness(len(lines))
     rings = {line.target: (line.color, wide) for line in reversed(lines)}
     reached = {hop.target for hop in hops}
@@ -219,9 +219,9 @@ def _title(name: str, data: Mapping[str, Any], bits: int) -> str:
 
 
 def _shapes(graph: Overlay) -> tuple[dict[str, str], tuple[Entry, ...]]:
-    """Return each node's shape, and a legend of the roles where there are some."""
+    """Return each node's shape, and legend entries for any roles."""
     alive = [data for _, data in graph.nodes.data() if data.get("state") == "alive"]
-    # A dot says: alive and nothing else, where there is such a node.
+    # Reserve the dot for alive nodes without a role, if there are any.
     free = ROLE_SHAPES if all(one.get("role") for one in alive) else ROLE_SHAPES[1:]
     found = {data.get("role", "") for _, data in graph.nodes.data()}
     roles = sorted(found - {"", ATTACKER})
@@ -258,7 +258,7 @@ def _fills(
     )
     usual = STATE_COLORS["alive"]
     fills = {name: STATE_COLORS.get(state, usual) for name, state in states.items()}
-    if tips := graph.graph.get("tips"):  # of a chain: who lives has its tip's color
+    if tips := graph.graph.get("tips"):  # blockchain: color alive nodes by their tip
         tips = {name: x for name, x in tips.items() if states.get(name) == "alive"}
         fills |= {name: block_color(one.number) for name, one in tips.items()}
         legend = tuple(one for one in legend if one.color in fills.values()) + tuple(
@@ -288,13 +288,12 @@ def _span(values: Mapping[str, float], said: str) -> str:
 def _strands(
     graph: Overlay, wanted: Sequence[str] | None
 ) -> tuple[tuple[Strand, ...], str]:
-    """Return the pairs to draw by kind, each once for both directions; and a sentence.
+    """Return the undirected edges to draw, grouped by kind, and a caption.
 
-    An edge of several kinds is drawn as the rarest of them, which says most. One from
-    an honest node to an attacker is drawn as `POISONED`.
+    An edge of several kinds is drawn as the rarest, which is the most informative. One
+    from an honest node to an attacker is drawn as `POISONED`.
     """
-    # ColorBy all kinds of an edge at once: there are few such sets, and up to a million
-    # edges.
+    # Count by set of kinds: there are few such sets, but up to a million edges.
     sets = Counter(data.get("kinds", ("",)) for *_, data in graph.edges.data())
     counts: Counter[str] = Counter()
     for kinds, count in sets.items():
@@ -318,7 +317,7 @@ def _strands(
     said = f"{links:,} link{'s' * (links != 1)}"
     drawn = list(pairs)
     if len(pairs) > MOST_EDGES:
-        # Evenly over the list, and so over the nodes; always the same ones.
+        # Sample evenly over the list, and so over the nodes, deterministically.
         drawn = [drawn[i * len(pairs) // MOST_EDGES] for i in range(MOST_EDGES)]
         said += f"; {MOST_EDGES:,} of them are drawn"
     looks = [(kind, *_look(i, len(order))) for i, kind in enumerate(order)]
@@ -330,13 +329,13 @@ def _strands(
 
 
 def _look(number: int, kinds: int) -> tuple[str, str]:
-    """Return color and dashes of a kind, by its place among all kinds."""
+    """Return the color and dashes of an edge kind, by its frequency rank."""
     dashes = KIND_DASHES[(kinds - 1 - number) % len(KIND_DASHES)] if number else ""
     return KIND_COLORS[number % len(KIND_COLORS)], dashes
 
 
 def _strand_legend(strands: Sequence[Strand]) -> tuple[Entry, ...]:
-    """Return what the colors of edges say, where there are several."""
+    """Return legend entries for the edge kinds, if there are several."""
     if len(strands) < 2 and all(one.kind != POISONED for one in strands):
         return ()
     return tuple(
@@ -351,7 +350,7 @@ def _path_said(hops: Sequence[Hop], lines: Sequence[Line]) -> str:
     return f"; {len(lines):,} of {len(hops):,} steps are drawn"
 
 
-# Numbers of nodes that color or size can show.
+# Per-node measures that can be shown by color or size.
 
 
 MEASURES: dict[str, tuple[str, Callable[[Overlay, str], float]]] = {
@@ -366,14 +365,13 @@ MEASURES: dict[str, tuple[str, Callable[[Overlay, str], float]]] = {
         lambda graph, name: _total(graph, name, "sent_bytes", "received_bytes"),
     ),
 }
-"""ColorBy name: what it says in a legend, and how it is found."""
+"""Each measure by name: its legend label and the function that computes it."""
 
 
 def measured(graph: Overlay, by: ColorBy) -> tuple[dict[str, float], str]:
-    """Return a number for each node that has one, and what the numbers are.
+    """Return a measure's value for each node that has one, and its label.
 
-    Raises `LocalProtocolError` if there is no such measure, or the graph has no
-    counters.
+    Raises `LocalProtocolError` if the measure is unknown or the graph has no counters.
     """
     if not isinstance(by, str):
         return {name: float(by[name]) for name in graph if name in by}, ""
@@ -389,7 +387,7 @@ def measured(graph: Overlay, by: ColorBy) -> tuple[dict[str, float], str]:
 
 
 def shares(values: Mapping[str, float]) -> dict[str, float]:
-    """Return where each value lies between the lowest and the highest, 0 to 1."""
+    """Return the values rescaled to the range 0 (lowest) to 1 (highest)."""
     low, high = min(values.values(), default=0.0), max(values.values(), default=0.0)
     wide = high - low
     return {
@@ -412,16 +410,16 @@ def _is_ours(data: Mapping[str, Any]) -> bool:
     return data.get("state") != "foreign"
 
 
-# The lines of a path: hops as they are drawn, colored by how far they are along.
+# The lines of a path: one per hop, colored by depth or time.
 
 MOST_LINES = 2000
-"""Hops drawn at most; the picture says so."""
+"""Maximum hops drawn; the caption reports any that are left out."""
 
 MANY_LINES = 80
-"""Hops up to which lines have their full width."""
+"""Maximum hops drawn at full line width."""
 
 FEW_ENTRIES = 6
-"""Depths that the legend names at most."""
+"""Maximum hop depths listed in the legend."""
 
 
 def path_hops(
@@ -429,8 +427,8 @@ def path_hops(
 ) -> list[Hop]:
     """Return the hops of a path over a graph, see `observe.paths.hops_of`.
 
-    Raises `LocalProtocolError` if it is no path, or a lookup that begins at no node of
-    the graph.
+    Raises `LocalProtocolError` if `path` is not a path, or is a lookup whose source is
+    not in the graph.
     """
     if isinstance(path, Record):
         source = source or path.node
@@ -453,12 +451,12 @@ def _named(graph: Overlay) -> dict[Any, str]:
         try:
             named[parse_address(str(data.get("address", "")))] = name
         except LocalProtocolError:
-            continue  # a graph of one's own need not have addresses
+            continue  # a user's own graph may have no addresses
     return named
 
 
 def lines_of(graph: Overlay, hops: Sequence[Hop]) -> tuple[Line, ...]:
-    """Return the hops between nodes of the graph as lines, the first at most."""
+    """Return lines for the first `MOST_LINES` hops between nodes of the graph."""
     known = [hop for hop in hops if hop.source in graph and hop.target in graph]
     colors = _colors(known)
     thin = thinness(len(known))
@@ -477,7 +475,7 @@ def lines_of(graph: Overlay, hops: Sequence[Hop]) -> tuple[Line, ...]:
 
 
 def thinness(lines: int) -> float:
-    """Return by what widths are multiplied, so that many lines are no solid disc."""
+    """Return the line width factor that keeps many lines from merging into a disc."""
     return float(max(0.3, min(1.0, (MANY_LINES / max(lines, 1)) ** 0.5)))
 
 
@@ -507,7 +505,7 @@ def _times(hops: Sequence[Hop]) -> tuple[float, float]:
 
 
 def path_legend(hops: Sequence[Hop], lines: Sequence[Line]) -> tuple[Entry, ...]:
-    """Return what the colors of a path say."""
+    """Return the legend entries for a path's colors."""
     if not lines:
         return ()
     deepest = max(hop.depth for hop in hops)
@@ -535,10 +533,10 @@ def _clock(hops: Sequence[Hop]) -> list[Entry]:
     return [Entry("wave", ",".join(WAVE), f"from {begin:.3f} s to {end:.3f} s")]
 
 
-# Colors of every picture. They also differ in lightness, or shape and dashes help.
+# The shared palette. Colors also differ in lightness, or come with shapes and dashes.
 #
-# So color-blind eyes and gray print lose nothing. The bright ones follow P. Tol,
-# "Colour Schemes", SRON technical note, 2021; hops follow viridis.
+# This keeps pictures readable with color blindness and in grayscale. The bright colors
+# follow P. Tol, "Colour Schemes", SRON technical note, 2021; hops follow viridis.
 
 STATE_COLORS = {
     "alive": "#4477aa",
@@ -548,30 +546,30 @@ STATE_COLORS = {
 }
 
 HOP_COLORS = ("#440154", "#31688e", "#35b779", "#e0a100")
-"""ColorBy hop, dark to light; the last stands for every further hop of a lookup."""
+"""Colors by hop, dark to light; the last is used for all further hops of a lookup."""
 
 WAVE = ("#440154", "#433e85", "#2d708e", "#1e9b8a", "#52c569", "#c2a800")
-"""First to last, for what spreads over many hops, or over time."""
+"""A color ramp from early to late, for spreading over many hops or over time."""
 
 RAMP = ("#f7fbff", "#c6dbef", "#6baed6", "#2171b5", "#08306b")
-"""Low to high, for numbers."""
+"""A color ramp from low to high, for numeric values."""
 
 BLOCK_COLORS = (
     "#77aadd", "#ee8866", "#eedd88", "#44bb99", "#ffaabb", "#aaaa00", "#99ddff",
     "#bb77cc", "#bbcc33", "#bb9977", "#dd5566",
 )  # fmt: skip
-"""Of the blocks of a chain, in turn; light, for a number stands in them."""
+"""Colors cycled over a chain's blocks; light, because a number is printed on them."""
 
 FAILED_COLOR, EDGE_COLOR, KEY_COLOR = "#888888", "#c8ccd4", "#cc3311"
 
 ATTACKER_COLOR = "#d7191c"
-"""Of attackers, which are stars too, and of the routing-table entries that name one."""
+"""The color of attackers (drawn as stars) and of routing-table entries for them."""
 
 KIND_COLORS = (EDGE_COLOR, "#ee7733", "#009988", "#0077bb", "#cc3377", "#997700")
-"""Colors of edges by kind, the most frequent kind first: faint, as the ground."""
+"""Edge colors, most frequent kind first; the first is faint, as a background."""
 
 KIND_DASHES = ("", "7 3", "2 3", "8 3 2 3", "12 4")
-"""Dashes of edges by kind, the rarest kind first: whole, for it says most."""
+"""Edge dash patterns, rarest kind first; that one is solid, being most informative."""
 
 MESSAGE_COLORS = (
     "#e69f00", "#0072b2", "#11aa66", "#7d1d4f", "#56b4e9", "#b84a00", "#222222",
@@ -587,24 +585,23 @@ ON_DARK = {
     "#4477aa": "#6c9bd2", "#e4e4e4": "#2a303b", "#0077bb": "#4aa3e8",
     "#d7191c": "#ff5c5c",
 }  # fmt: skip
-"""What a live view uses instead of some colors on a dark background."""
+"""Replacement colors for a live view on a dark background."""
 
 OTHER_COLOR = "#777777"
-"""Of message types for which no color is left."""
+"""The color of message types once the palette is used up."""
 
 _DHT = ("Reply", "FindNode", "Ping", "Get", "Put", "GetPeers", "AnnouncePeer")
 _message_colors = dict(zip(_DHT, MESSAGE_COLORS, strict=False))
 
 
 def message_colors(kinds: Iterable[str]) -> dict[str, str]:
-    """Return the color of each type of message: in every picture the same.
+    """Return a color for each message type, consistent across pictures.
 
-    A type keeps what it was first drawn in. One that is new takes a color that no
-    other of `kinds` has.
+    A type keeps its first color. A new type gets one that no other of `kinds` has.
     """
     kinds = list(dict.fromkeys(kinds))
     colors: dict[str, str] = {}
-    # Those that have a color choose first.
+    # Types that already have a color go first.
     for kind in sorted(kinds, key=lambda kind: kind not in _message_colors):
         free = [one for one in MESSAGE_COLORS if one not in colors.values()]
         if free and kind not in _message_colors:
@@ -617,9 +614,9 @@ def message_colors(kinds: Iterable[str]) -> dict[str, str]:
 STATE_SHAPES = {"alive": "dot", "paused": "diamond", "dead": "ghost"}
 
 ROLE_SHAPES = ("dot", "triangle", "star", "triangleDown", "hexagon")
-"""Shapes of nodes; that of a living one says its role, where there are roles."""
+"""Node shapes, assigned to the roles of alive nodes if there are roles."""
 
 
 def ramp_color(share: float, ramp: Sequence[str] = RAMP) -> str:
-    """Return the color of a share, 0 to 1."""
+    """Return the ramp's color for a value from 0 to 1."""
     return ramp[min(max(int(share * len(ramp)), 0), len(ramp) - 1)]

@@ -1,4 +1,4 @@
-"""`replay`: a capture is watched as if it were a cluster that lives now."""
+"""`replay`: play a packet capture in a live view, like a running cluster."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ from p2pkit.observe.frames import Frame
 from p2pkit.view.live import LiveView, watch
 
 STEP_S = 0.05
-"""Seconds of ours between two frames."""
+"""Wall-clock seconds between two frames."""
 
 
 def replay(packets: Packets, speed: float = 1.0, **options: Any) -> LiveView:
-    """Show a capture as a live view: its messages as they went, from the first on.
+    """Replay a capture's messages in a live view, from the beginning.
 
-    Click an edge to read its packets; the time axis goes back and forth.
+    Click an edge to read its packets; drag the time axis to move back and forth.
 
     Parameters
     ----------
     packets : Packets
-        What is played.
+        The capture to play.
     speed : float
-        Seconds of the run that pass in one of ours.
+        Seconds of the capture per wall-clock second.
     **options
         As for `watch`: `where`, `layout`, ...
     """
@@ -34,10 +34,7 @@ def replay(packets: Packets, speed: float = 1.0, **options: Any) -> LiveView:
 
 
 class Replay:
-    """A capture that is played: what `watch` shows instead of a cluster.
-
-    `captured`: the capture.
-    """
+    """An adapter that lets `watch` show the capture `captured` like a cluster."""
 
     def __init__(self, packets: Packets, speed: float = 1.0) -> None:
         self.captured = packets
@@ -46,15 +43,15 @@ class Replay:
         self.at_s = self._frames[0].at_s
 
     def frames(self, marks_hz: float = 0.0) -> Reels:
-        """Return the frames, one after the other at their time."""
+        """Return a feed that delivers the frames at playback speed."""
         return Reels(self, self._frames)
 
     def now(self) -> float:
-        """Return where it is played, in seconds of the run."""
+        """Return the playback position, in seconds of the run."""
         return self.at_s
 
     def traffic(self, a: int, b: int) -> dict[str, Tally]:
-        """Return what passed between two nodes in the whole capture, by type."""
+        """Return the traffic between two nodes in the whole capture, by type."""
         table = self.captured.messages()
         pair = {self._actors[a].name, self._actors[b].name}
         mine = table[table.source.isin(pair) & table.destination.isin(pair)]
@@ -73,23 +70,23 @@ class Replay:
 
 
 class Actor:
-    """A node of a capture, as a view asks for it."""
+    """A node of a capture, with the name and address that a view needs."""
 
     def __init__(self, name: str, address: tuple[str, int]) -> None:
         self.name, self.address = name, address
 
 
 class Reels:
-    """A feed of a replay's frames; like a cluster's, it is taken from."""
+    """A feed of a replay's frames, with the interface of a cluster's feed."""
 
     def __init__(self, player: Replay, film: list[Frame]) -> None:
         self._player, self._film, self._next = player, film, 0
         self._closed = threading.Event()
 
     def take(self, timeout_s: float = 1.0) -> list[Frame]:
-        """Return the next frame when it is time; the first one at once, none at last.
+        """Return the next frame when it is due: the first at once, none at the end.
 
-        Raises `ClusterError` if it is closed.
+        Raises `ClusterError` if the feed is closed.
         """
         if self._next:
             is_over = self._next >= len(self._film)

@@ -1,8 +1,8 @@
-"""Plots: one line in a cell for the figures that every lecture needs.
+"""One-line plots for the figures that every lecture needs.
 
-Each returns matplotlib's axes, those given as `ax` or new ones, so a cell can set a
-title that states its finding. The numbers behind them are in `view.series`, for who has
-no matplotlib. Lines differ in dashes as well as color; legends stand beside the data.
+Each returns the matplotlib axes passed as `ax`, or new ones, so a cell can set a title
+that states its finding. `view.series` returns the same data without matplotlib. Lines
+differ in dashes as well as color, and legends are placed beside the axes.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 SENT, RECEIVED = "#31688e", "#b8c9d6"
 DASHES = ("-", "--", "-.", ":")
 MOST_CURVES = len(MESSAGE_COLORS)
-"""Types of message with a curve of their own; the smaller ones are added up."""
+"""Maximum number of curves; the least frequent message types are summed into one."""
 
 
 def hops(trace: Trace, verb: str | None = None, ax: Axes | None = None) -> Axes:
@@ -56,7 +56,7 @@ def latency(trace: Trace, verb: str | None = None, ax: Axes | None = None) -> Ax
         median = took[len(took) // 2]
         ax.axvline(median, color="#000000", linestyle="--")
         top = ax.get_ylim()[1]
-        ax.set_ylim(0, top * 1.15)  # room for the words above the bars
+        ax.set_ylim(0, top * 1.15)  # leave space for the label above the bars
         ax.annotate(f" median {median:.3g} ms", (median, top * 1.05))
     ax.set_xlabel("milliseconds")
     ax.set_ylabel(f"{verb or 'operation'}s")
@@ -120,7 +120,7 @@ def draw_rates(rates: series.Rates, ax: Axes) -> Axes:
             linestyle=DASHES[number % len(DASHES)],
         )  # fmt: skip
     ax.set_ylim(bottom=0)
-    ax.locator_params(axis="x", nbins=6)  # moments of a burst have many digits
+    ax.locator_params(axis="x", nbins=6)  # times within a burst have many digits
     ax.set_xlabel("seconds of the run")
     if by_kind:
         legend_beside(ax)
@@ -198,17 +198,17 @@ def degrees(overlay: Any, log: bool = False, ax: Axes | None = None) -> Axes:
 def load(
     overlay: Any, by: str = "load", how: str = "bars", ax: Axes | None = None
 ) -> Axes:
-    """Draw how much each node carried, from the busiest down.
+    """Plot the distribution of load over the nodes.
 
     Parameters
     ----------
     overlay : Cluster, Snapshot or Scene
-        Whose nodes.
+        The nodes to measure.
     by : str
         ``load`` (messages), ``traffic`` (bytes), ``degree`` or ``in-degree``.
     how : {"bars", "lorenz", "cdf"}
-        A bar a node; or which share of all the lowest share of the nodes carried,
-        with the Gini coefficient; or which share of the nodes carried at most so much.
+        One bar per node, busiest first; the Lorenz curve with the Gini coefficient;
+        or the cumulative distribution function.
 
     Raises
     ------
@@ -259,7 +259,7 @@ def _whole_numbers() -> Any:
 
 def legend_beside(ax: Axes) -> None:
     """Put the legend to the right of the axes."""
-    # Inside the axes any corner may hold data.
+    # Inside the axes it could cover data in any corner.
     ax.legend(frameon=False, loc="upper left", bbox_to_anchor=(1.0, 1.0), fontsize=9)
 
 

@@ -27,7 +27,7 @@ MAX_NODES = 100
 
 
 def save(session: Session, path: Path, *, autoplay: bool) -> None:
-    """Write the end of a session's film, see `LiveView.save`."""
+    """Save a session's most recent frames as a page; see `LiveView.save`."""
     frames = session.reel.end()
     hello = session.hello(live=False, frames=frames)
     hello["about"]["autoplay"] = autoplay
@@ -65,10 +65,10 @@ def _contents(session: Session, frames: Sequence[Frame]) -> dict[str, Any]:
 
 
 class Recorder:
-    """Records a session into a folder; the page opens at the moment that it began.
+    """A recorder that saves a session to a page, which opens at its start.
 
-    The page is written at once, and again when the recording ends: with the session,
-    with this process, or when the page is full.
+    The page is written immediately, and again when the recording ends: when the session
+    closes, the process exits, or the page is full.
     """
 
     def __init__(self, session: Session, folder: Path) -> None:
@@ -91,7 +91,7 @@ class Recorder:
         )
 
     def send(self, text: str) -> None:
-        """Receive a message of the session, as a port does."""
+        """Receive a message from the session, like any other port."""
         if text.startswith('{"type":"ended"'):
             self._finish()
         elif self.session.reel.film.items > OPENING_ITEMS:

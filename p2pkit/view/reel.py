@@ -1,4 +1,4 @@
-"""The reel: a view's recording and the places of its nodes, as messages to a view."""
+"""A view's recorded frames and node positions, and the messages that send them."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ from p2pkit.view.messages import plain_frame
 from p2pkit.view.picture import MESSAGE_COLORS, THE_KEY, message_colors
 
 FILM_ITEMS = 150_000
-"""How much a view keeps to look back at, in `Frame.items`."""
+"""Maximum history that a view keeps for scrubbing, in `Frame.items`."""
 
 OPENING_ITEMS = 20_000
-"""How much of that a tab receives when it opens, or a saved page: a few megabytes."""
+"""Maximum history sent to a new tab or saved in a page: a few megabytes."""
 
 
 class Reel:
-    """The film and the places of one view; not thread-safe.
+    """The recorded frames and node positions of one view; not thread-safe.
 
-    `layout` is as for `still`. `id_bits` is guessed from the ids if not given.
+    `layout` is as for `still`. `id_bits` is inferred from the ids if not given.
     `important` are the message types that get a color; if empty, the first ones seen.
     """
 
@@ -36,18 +36,18 @@ class Reel:
         important: Sequence[str] = (),
     ) -> None:
         self.film, self._layouter = Film(FILM_ITEMS), Layouter(layout, id_bits)
-        self.key: int | None = None  # what the path is about, if it is a lookup's
+        self.key: int | None = None  # the path's target key, if it is a lookup
         self.colors = message_colors(important[: len(MESSAGE_COLORS)])
         self._is_declared = bool(important)
-        self._number = self._offset = 0  # of the last frame; added to a feed's numbers
+        self._number = self._offset = 0  # last frame number; offset of the feed's
 
     @property
     def places(self) -> dict[str, Place | None]:
-        """Where each node is, and the key."""
+        """The position of each node and of the target key."""
         return {**self._layouter.places, **self.place_of_key()}
 
     def place_of_key(self) -> dict[str, Place | None]:
-        """Return the key as one of the places: None where the layout has none."""
+        """Return the key's position by name; None if the layout has no place for it."""
         if self.key is None:
             return {}
         return {THE_KEY: self._layouter.place_of_key(self.key)}
@@ -63,7 +63,7 @@ class Reel:
         for frame in frames:
             self.film.append(frame)
             self._number = frame.number
-        # A copy of the scene for each batch of counters would cost more than they do.
+        # Update the layout only if needed: copying the scene for every batch is costly.
         is_due = any(self._asks_for_places(frame) for frame in frames)
         places: dict[str, Place | None] = {}
         if is_due and (moved := self._layouter.update(self.film.scene())):
@@ -87,7 +87,7 @@ class Reel:
                 self.colors = message_colors(wanted)
 
     def rewind(self, at_s: float, frames: Sequence[Frame]) -> None:
-        """Cut the film at a time, and continue it with a new feed's first frames."""
+        """Drop the frames from `at_s` on, and continue with a new feed's frames."""
         kept = [one for one in self._frames() if one.at_s < at_s]
         self.film, self._offset = Film(FILM_ITEMS), self._number
         for frame in kept:
@@ -134,7 +134,7 @@ class Reel:
         return {"type": "places", "places": {**moved, **self.place_of_key()}}
 
     def opening(self, frames: Sequence[Frame]) -> dict[str, Any]:
-        """Return what a view begins with: these frames, places and pyvis's model."""
+        """Return a view's initial state: frames, positions and the pyvis model."""
         return {
             "film": [plain_frame(frame) for frame in frames],
             "limit": FILM_ITEMS,
@@ -156,7 +156,7 @@ class Reel:
         return [first, *frames[: _fitting(frames)]]
 
     def end(self) -> list[Frame]:
-        """Return the last frames, up to `OPENING_ITEMS`, after their first scene."""
+        """Return the last frames, up to `OPENING_ITEMS`, preceded by a full scene."""
         first, *frames = self._frames()
         count = _fitting(frames[::-1])
         if count < len(frames):

@@ -1,7 +1,7 @@
-"""Figures of rings: shares, what moves, fingers, a lookup, and how a ring breaks.
+"""Ring figures: key ranges, moved keys, fingers, a lookup, and a broken ring.
 
-Each returns matplotlib's axes. Ids run clockwise from the top, once around. What
-matters differs in lightness, dashes or markers too, so nothing is lost in gray print.
+Each returns matplotlib axes. Ids increase clockwise from the top. Important
+distinctions also use lightness, dashes or markers, so they survive grayscale print.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
     class Member(Protocol):
-        """A member of a ring, by its own tables."""
+        """A ring member, as described by its own routing state."""
 
         @property
         def name(self) -> str:
@@ -30,14 +30,14 @@ if TYPE_CHECKING:
 
         @property
         def successors(self) -> tuple[str, ...]:
-            """Names of those that follow, as far as it knows."""
+            """The names in its successor list."""
 
         @property
         def predecessor(self) -> str | None:
-            """Name of the one before, if it knows it."""
+            """The name of its predecessor, if known."""
 
     class Moment(Protocol):
-        """A step, and the ring after it; it says of itself what the step was."""
+        """A model checker step and the resulting ring; ``str()`` describes the step."""
 
         @property
         def ring(self) -> Sequence[Member]:
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 
         @property
         def gone(self) -> frozenset[str]:
-            """Names of those that failed."""
+            """The names of the members that have failed."""
 
 
 SHADES = ("#1f3a5f", "#e8a33d", "#5a9bd4", "#8c2d04", "#b8c9d6", "#3b7a57", "#d9d2c5")
@@ -61,7 +61,7 @@ def place(position: float, radius: float = 1.0) -> Point:
 
 
 def blank(ax: Axes | None = None, size: float = 4.6) -> Axes:
-    """Return axes for a ring: as wide as high, with nothing around them."""
+    """Return axes for a ring, with equal aspect ratio and no frame."""
     ax = ax or axes(size, 0.92 * size)
     ax.set_aspect("equal")
     ax.set_axis_off()
@@ -71,21 +71,21 @@ def blank(ax: Axes | None = None, size: float = 4.6) -> Axes:
 
 
 def shares(ring: Ring, keys: Iterable[Key] = (), ax: Axes | None = None) -> Axes:
-    """Draw who holds which part of a ring, and keys as dots beside it.
+    """Draw the arc of a ring that each node owns, and keys as dots.
 
     Parameters
     ----------
     ring : Ring
-        Of a few nodes; the name stands beside each point, if there are at most 12.
+        A ring of a few nodes; its points are labeled if there are at most 12.
     keys : iterable of Key
-        A dot each, inside.
+        Drawn as dots inside the ring.
     """
     ax = blank(ax)
     color = dict(zip(ring.nodes, _cycled(len(ring.nodes)), strict=True))
     wedge = load("matplotlib.patches", "view").Wedge
     before = ring.circle[-1][0] - HASHES
     for position, node in ring.circle:
-        # matplotlib counts degrees against the clock, from the right.
+        # matplotlib measures degrees counterclockwise from the right.
         span = (90 - 360 * position / HASHES, 90 - 360 * before / HASHES)
         arc = wedge((0, 0), 1.04, *span, width=0.13, facecolor=color[node])
         arc.set_edgecolor("#ffffff")
@@ -108,7 +108,7 @@ def moves(
     Parameters
     ----------
     changes : mapping of str to (Placement, Placement)
-        For each row what to call it, and the placements before and after.
+        Each row's label, mapped to the placements before and after.
     keys : iterable of Key
         From left to right in order of their hashes.
     """
@@ -142,7 +142,7 @@ def _columns(points: Sequence[Point]) -> tuple[list[float], list[float]]:
 
 
 def _say(ax: Axes, position: float, text: str, color: str = "#000000") -> None:
-    """Write beside a place on the ring, outside."""
+    """Draw a label just outside a position on the ring."""
     ax.plot(*_columns([place(position, 0.9), place(position, 1.09)]), color=color)
     x, y = place(position, 1.13)
     side = "left" if x > 0.2 else "right" if x < -0.2 else "center"
@@ -204,7 +204,7 @@ def lookup(
 
 
 def story(moments: Sequence[Moment], last: int = 4) -> list[Axes]:
-    """Draw how a ring broke: the last moments in which it changed, side by side.
+    """Draw how a ring broke: its last few states, side by side.
 
     Solid arrows lead to first successors, dashed ones to predecessors; a node that
     failed is a cross.
@@ -228,7 +228,7 @@ def story(moments: Sequence[Moment], last: int = 4) -> list[Axes]:
 
 
 def _changes(story: Sequence[Moment]) -> list[Moment]:
-    """Return the moments in which tables changed or somebody failed, and the first."""
+    """Return the first step, and those in which a table changed or a node failed."""
     found = [story[0]]
     for one in story[1:]:
         if (one.ring, one.gone) != (found[-1].ring, found[-1].gone):
@@ -260,7 +260,7 @@ def _draw_moment(ax: Axes, moment: Moment, seats: Mapping[str, float]) -> None:
         _arrow(ax, seats[one.name], seats[after], RED if after in moment.gone else DARK)
         if before is not None:
             _arrow(ax, seats[one.name], seats[before], FAINT, dashed=True)
-    ax.set_ylim(-1.0, 1.5)  # room for the name on top
+    ax.set_ylim(-1.0, 1.5)  # leave space for the top label
     ax.set_title(literal(moment), fontsize=10)
 
 
@@ -276,7 +276,7 @@ def _arrow(
     ax: Axes, start: float, end: float, color: str, dashed: bool = False
 ) -> None:
     style = {"arrowstyle": "-|>", "color": color, "shrinkA": 5, "shrinkB": 6}
-    # Two nodes may be each other's successor and predecessor: four arrows apart.
+    # Two nodes may be each other's successor and predecessor: keep the 4 arrows apart.
     rad = 0.5 if dashed else 0.18
     bend = {"connectionstyle": f"arc3,rad={rad}", "linestyle": "--" if dashed else "-"}
     ax.annotate(

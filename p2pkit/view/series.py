@@ -1,4 +1,4 @@
-"""Series behind the plots: numbers over time and over nodes, without any drawing."""
+"""The data behind the plots: series over time and over nodes, without drawing."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ if TYPE_CHECKING:
     from p2pkit.observe.frames import Flight
 
 STEPS = 50
-"""Steps of a curve over time, if not said otherwise."""
+"""Default number of time bins in a curve."""
 
 EVERYTHING = "all messages"
-"""Name of the curve where the source does not tell types apart."""
+"""The curve's name if the source does not distinguish message types."""
 
 
 class Rates(NamedTuple):
     """Rates over time.
 
-    `edges_s` are the bounds of the steps, in seconds of the run; `by_kind` has a rate
-    a second for each step, the largest kind first.
+    `edges_s` are the bin edges, in seconds of the run. `by_kind` has each kind's rate
+    per second in each bin, the largest kind first.
     """
 
     edges_s: list[float]
@@ -36,7 +36,7 @@ class Rates(NamedTuple):
 
 
 Sample = tuple[float, Counters]
-"""Seconds of the run, and the counters of all nodes then."""
+"""A time in seconds of the run, and the counters of all nodes at that time."""
 
 
 def rates(source: Any, what: str = "messages", step_s: float | None = None) -> Rates:
@@ -45,18 +45,17 @@ def rates(source: Any, what: str = "messages", step_s: float | None = None) -> R
     Parameters
     ----------
     source : window, list of Flight, Film, or list of (float, Counters)
-        A window, or its flights, counts each message when it was first seen. Counters
-        at some moments give the steps between these. A film gives all types as one.
+        A window or its flights count each message when it was first seen. Sampled
+        counters give one bin per interval. A film combines all message types.
     what : {"messages", "bytes"}
-        Messages, or bytes of payload.
+        Whether to count messages or payload bytes.
     step_s : float, optional
-        Length of a step; a fiftieth of the whole if not given. Counters have their
-        own steps.
+        The bin width, by default 1/50 of the duration. Ignored for counters.
 
     Raises
     ------
     LocalProtocolError
-        If the source is none of these, or `what` is neither.
+        If `source` or `what` is none of these.
     """
     if what not in ("messages", "bytes"):
         reason = f"rates are of messages or bytes, not of {what!r}"
@@ -147,8 +146,8 @@ def coverage(trace: Iterable[Record], news: Any) -> list[tuple[float, int]]:
     Returns
     -------
     list of (float, int)
-        Seconds of the run, and the nodes that know it from then on, in order. The
-        node it began at counts, from the first moment seen.
+        Times in seconds of the run, in order, each with the number of nodes reached.
+        The origin is counted from the first event on.
     """
     records = list(trace)
     heard = sorted(hop.at_s for hop in hops_of(news, records))
@@ -164,12 +163,12 @@ def degrees(overlay: Any) -> dict[int, int]:
 
 
 def loads(overlay: Any, by: str = "load") -> dict[str, float]:
-    """Return a number for each node, the largest first.
+    """Return each node's load or degree, the largest first.
 
     Parameters
     ----------
     overlay : Cluster, Snapshot or Scene
-        Whose nodes.
+        The nodes to measure.
     by : str
         ``load``, ``traffic``, ``degree`` or ``in-degree``.
     """
