@@ -1,7 +1,7 @@
-"""Experiments with consistent hashing: what theory says, and beside it what we find.
+"""Consistent hashing experiments: theoretical values next to measured ones.
 
-Each function takes any parameters and returns plain rows, ready for a table. Names of
-nodes carry the seed, so another seed is another ring.
+Each function takes any parameters and returns plain rows, ready for a table. Node names
+include the seed, so each seed gives a different ring.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ from p2pkit.protocols.hashing import (
 )
 
 WAYS: tuple[type[Placement], ...] = (Modulo, Ring, Rendezvous, Jump, Maglev)
-"""The five ways, the naive one first."""
+"""The five placement algorithms, the naive one first."""
 
 
 def names(count: int, seed: int | str) -> list[str]:
-    """Return names for `count` nodes, others for another seed."""
+    """Return `count` node names that are specific to a seed."""
     return [f"{seed}/n{number:04}" for number in range(count)]
 
 
@@ -45,7 +45,7 @@ def ring_balance(
     Parameters
     ----------
     nodes : int
-        How many, at least 2.
+        Number of nodes, at least 2.
     points : iterable of int
         Virtual nodes per node, one row for each number.
     seeds : iterable of int
@@ -55,8 +55,8 @@ def ring_balance(
     -------
     list of dict
         `points`; `theory`, the rule 1/sqrt(points), and `exact`, the standard deviation
-        of a share in mean shares when points fall at random [1]_; `std`, what was
-        found, as the mean over the seeds; `low` and `high`, between which 99 % of all
+        of a share in mean shares when points fall at random [1]_; `std`, the one
+        measured, averaged over the seeds; `low` and `high`, between which 99 % of all
         shares lie, and `most`, the largest, in mean shares.
 
     References
@@ -87,28 +87,28 @@ def moved(
     seeds: Iterable[int] = range(10),
     **settings: Any,
 ) -> dict[str, Any]:
-    """Measure what moves when `nodes` nodes become one more, and when one leaves.
+    """Measure the share of keys that move when a node is added or removed.
 
     Parameters
     ----------
     way : type
-        A class of `WAYS`, or any other `Placement`.
+        A class from `WAYS`, or any other `Placement`.
     nodes : int
-        How many before the change, at least 2.
+        Number of nodes before the change, at least 2.
     keys : int
-        How many keys are watched.
+        Number of keys to track.
     seeds : iterable of int
-        For each other nodes and other keys; the numbers are means over them.
+        Each gives different nodes and keys; the results are means over them.
     **settings
-        Of the placement, such as ``points=1000``.
+        Settings of the placement, such as ``points=1000``.
 
     Returns
     -------
     dict
-        `way` and `nodes`; `theory`, the least that has to move when one is added,
-        1/(nodes + 1); `added` and `removed`, the shares of keys that moved;
-        `shuffled_added` and `shuffled_removed`, what of that moved for nothing. The
-        node removed is one in the middle.
+        `way` and `nodes`; `theory`, the minimum share that must move when a node is
+        added, 1/(nodes + 1); `added` and `removed`, the shares of keys that moved;
+        `shuffled_added` and `shuffled_removed`, the parts that moved unnecessarily.
+        The removed node is the middle one.
     """
     grown, shrunk = [], []
     for seed in seeds:

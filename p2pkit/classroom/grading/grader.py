@@ -212,7 +212,7 @@ Cells = frozenset[int] | None
 
 
 class Tickets(msgspec.Struct, frozen=True):
-    """What decides a student's parameters and seeds, see `labs.ticket`."""
+    """The tickets that select a student's parameters and seeds; see `labs.ticket`."""
 
     visible: str
     hidden: str

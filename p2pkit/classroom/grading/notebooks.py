@@ -1,4 +1,4 @@
-"""Read a submitted file as a notebook, whatever it turns out to contain."""
+"""Read a submitted file as a notebook, treating its content as untrusted."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ from p2pkit.core import LabError
 from p2pkit.core.libraries import load
 
 MAX_BYTES = 64 << 20
-"""A notebook of text takes a thousandth of it; but some print for an hour."""
+"""Maximum file size; 1,000 times a typical notebook, to allow for huge outputs."""
 
 MAX_PARTS = 2_000_000
-"""Lists and dictionaries of a notebook: an empty one takes thirty times its text."""
+"""Maximum JSON lists and objects; an empty one takes 30 times its text in memory."""
 
 MAX_CELLS = 1_000
 MAX_CELL_CHARS = 50_000
 
 MAX_CODE_CHARS = 400_000
-"""Code of all cells together: some text takes Python its length squared to read."""
+"""Maximum code in all cells together; Python parses some text in quadratic time."""
 
 MAX_DEPTH = 40
-"""Nesting of a notebook's JSON; outputs of widgets take ten."""
+"""Maximum nesting depth of a notebook's JSON; widget outputs need ten levels."""
 
 FORMAT, MINOR = 4, 5
 
@@ -42,15 +42,15 @@ KINDS = (
     (stat.S_ISCHR, "a device"),
     (stat.S_ISBLK, "a device"),
 )
-"""What may stand in the place of a file."""
+"""File types other than a regular file, with their descriptions."""
 
 NO_SURPRISE = getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_NONBLOCK", 0)
-"""Flags for opening what may be a link or a pipe; Windows has neither."""
+"""Flags to open a path that may be a link or a pipe; Windows has neither."""
 
 TOO_MANY_PARTS = "it has too many JSON elements: clear its outputs and submit it again"
 
 TEXTS = re.compile(rb'"(?:[^"\\]++|\\.)*+(?:"|\\?\Z)', re.DOTALL)
-"""Strings of JSON; one that never ends is taken whole, and so looked at once."""
+"""Matches JSON strings; an unterminated one matches to the end, so it is read once."""
 
 NEW_LINE = re.compile(r"\r\n?")
 
@@ -60,31 +60,31 @@ class Unreadable(LabError):
 
 
 class Submission(msgspec.Struct, frozen=True):
-    """A file that was handed in."""
+    """A submitted file."""
 
-    path: Path  # where it is
+    path: Path  # location of the file
     # Never taken from the notebook, which its author can edit
     student: str
-    slug: str  # of which lab
-    team: tuple[str, ...] = ()  # all who worked on it, if several did
+    slug: str  # the lab
+    team: tuple[str, ...] = ()  # all authors, if there are several
 
     @property
     def name(self) -> str:
-        """What to call it, and its result's file."""
+        """The submission's display name, which also names its result file."""
         return f"{self.student}.{self.slug}"
 
 
 def content(path: Path) -> bytes:
-    """Return the bytes of a regular file of a size that makes sense.
+    """Return the bytes of a regular file within the size limit.
 
-    Raises `Unreadable` if it is something else: a link, a pipe, a folder, too long, not
-    to be read.
+    Raises `Unreadable` for a link, a pipe, a folder, or a file that is too large or
+    cannot be read.
     """
-    odd = oddity(path)  # looked at before, since opening a device may move it
+    odd = oddity(path)  # check first: opening a device can have side effects
     if odd:
         raise Unreadable(odd)
     try:
-        # It may be another one by now: follow no link, and wait for no pipe.
+        # The file may have been swapped: do not follow a link or block on a pipe.
         handle = os.open(path, os.O_RDONLY | NO_SURPRISE)
     except OSError as error:
         reason = f"it cannot be read: {error.strerror}"
@@ -106,14 +106,14 @@ def content(path: Path) -> bytes:
 
 
 def digest(data: bytes) -> str:
-    """Return what stands for a file's content."""
+    """Return the SHA-256 hex digest of a file's content."""
     return sha256(data).hexdigest()
 
 
 def notebook(data: bytes) -> Any:
-    """Return the notebook in some bytes, in the format of today, without outputs.
+    """Parse bytes into a notebook in the current format, without outputs.
 
-    Raises `Unreadable` if there is none.
+    Raises `Unreadable` if they are not a valid notebook.
     """
     try:
         _require_few_parts(data)
@@ -145,7 +145,7 @@ def notebook(data: bytes) -> Any:
 
 
 def oddity(path: Path) -> str:
-    """Return what a path is if it is no file, as a sentence; empty if it is one."""
+    """Return an error message if a path is not a regular file, else ""."""
     try:
         mode = path.lstat().st_mode
     except OSError:
@@ -159,9 +159,9 @@ def _not_a_file(mode: int) -> str:
 
 
 def _require_few_parts(data: bytes) -> None:
-    """Refuse what would fill the memory, before it is read."""
+    """Reject JSON that would exhaust memory, before parsing it."""
     found = _parts_of(data)
-    if found > MAX_PARTS and b"\0" not in data:  # brackets that were printed are text
+    if found > MAX_PARTS and b"\0" not in data:  # ignore brackets inside strings
         found = _parts_of(TEXTS.sub(b"", data))
     if found > MAX_PARTS:
         raise Unreadable(TOO_MANY_PARTS)
@@ -172,7 +172,7 @@ def _parts_of(data: bytes) -> int:
 
 
 def _require_shape(raw: Any) -> None:
-    """Refuse what is not even the outline of a notebook."""
+    """Reject JSON that lacks the basic structure of a notebook."""
     if type(raw) is not dict or not ({"cells", "worksheets"} & set(raw)):
         reason = "it is JSON, but not a notebook: it has no cells"
         raise Unreadable(reason)
@@ -191,7 +191,7 @@ def _depth_beyond(value: Any, most: int) -> bool:
 
 
 def is_unicode(data: bytes) -> bool:
-    """Tell whether a notebook is written as notebooks are, and not in a code page."""
+    """Return whether a notebook is encoded as Unicode rather than a code page."""
     try:
         data.decode(json.detect_encoding(data))
     except UnicodeDecodeError:
@@ -200,7 +200,7 @@ def is_unicode(data: bytes) -> bool:
 
 
 def _forget_outputs(raw: Any) -> None:
-    """Take away what a submission says it printed, and tags that are none."""
+    """Remove a submission's stored outputs and invalid tags."""
     for cell in _cells_of(raw):
         if type(cell) is not dict:
             continue
@@ -217,25 +217,25 @@ def _cells_of(raw: Any) -> list[Any]:
 
 
 def _require_few(cells: Sequence[Any]) -> None:
-    """Refuse what would take minutes to convert."""
+    """Reject a notebook with so many cells that converting would take minutes."""
     if len(cells) > MAX_CELLS:
         reason = f"it has {len(cells):,} cells, and {MAX_CELLS:,} are allowed"
         raise Unreadable(reason)
 
 
 def _sound_tags(tags: Any) -> list[str]:
-    """Return those tags that are some: one that is not would spoil all cells."""
+    """Return only the valid tags; an invalid one would fail the whole notebook."""
     found = [one for one in tags if type(one) is str] if type(tags) is list else []
     return [one for one in dict.fromkeys(found) if one and "," not in one]
 
 
 def _converted(raw: Any) -> Any:
-    """Return a notebook of any format in that of today, and valid."""
+    """Convert a notebook to the current format, and validate it."""
     nbformat = load("nbformat", "notebook")
-    # What no encoding holds, such as half of a pair of surrogates, becomes "?".
+    # Unencodable characters, such as lone surrogates, become "?".
     text = json.dumps(raw, ensure_ascii=False).encode("utf-8", "replace").decode()
     with warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # what is missing in old formats is made here
+        warnings.simplefilter("ignore")  # fields missing in old formats are added here
         read = nbformat.convert(nbformat.reader.reads(text), FORMAT)
         read.nbformat_minor = MINOR
         for number, cell in enumerate(read.cells, start=1):

@@ -15,7 +15,7 @@ from p2pkit.core import LabError
 COLUMNS = ("student", "lab", "check", "points", "adjust", "late_days", "comment")
 
 IGNORED = "ignored"
-"""Columns for the teacher's own use. Others are refused, as they may be misspelled."""
+"""Marks the teacher's own columns. Unknown ones are rejected as possible typos."""
 
 HEADINGS = {plain_word(one): one for one in COLUMNS} | {
     "id": "student", "studentid": "student", "comments": "comment",
@@ -25,7 +25,7 @@ HEADINGS = {plain_word(one): one for one in COLUMNS} | {
 )  # fmt: skip
 
 NUMBER = re.compile(r"[+-]?(\d+([.,]\d{1,2}0*)?|[.,]\d{1,2})")
-"""At most two decimals, so that a separator of thousands is never taken for a point."""
+"""A number with at most two decimals, so a thousands separator is never misread."""
 
 
 class Override(NamedTuple):
@@ -34,12 +34,12 @@ class Override(NamedTuple):
     check: str = ""  # if given, `points` replaces the points of this check alone
     points: float | None = None
     adjust: float = 0.0  # added after the late penalty
-    late_days: int | None = None  # replaces what the platform's time gives
+    late_days: int | None = None  # replaces the value from the platform's time
     comment: str = ""
 
 
 Overrides = Mapping[tuple[str, str], Sequence[Override]]
-"""By student and lab."""
+"""The override rows, keyed by student and lab."""
 
 
 def overrides_in(

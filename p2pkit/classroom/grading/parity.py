@@ -1,4 +1,4 @@
-"""Warn in the notebook where the grader would not run what the kernel ran.
+"""Warn in the notebook when the grader would not run what the kernel ran.
 
 `lab.check` applies the grader's own slicing to the kernel's history, and compares the
 result with what each cell was observed to change.
@@ -20,13 +20,13 @@ from p2pkit.classroom.labs.check import Check
 from p2pkit.classroom.sandbox.guards import is_allowed
 
 MAX_CELL_S = 2.0
-"""Processor time of a cell from which on repeating it in every node is a risk."""
+"""CPU time of a cell above which repeating it in every node may time out."""
 
 MAX_ANSWER_S = 8.0
-"""The same for a cell that computes an answer: the grader allows 10 s for all cells."""
+"""That limit for a cell that computes an answer; the grader allows 10 s in total."""
 
 MAX_ITEMS = 1_000
-"""Items of a container that are compared to see whether a cell changed it."""
+"""Maximum size of a container whose items are compared to detect changes."""
 
 UNAVAILABLE = {
     "open": "opens a file, and the grader has no files",
@@ -41,7 +41,7 @@ USES_LAB = re.compile(r"\blab\.(check|grade|run|hidden)\b")
 class Observed:
     """What happened when one cell ran."""
 
-    cell_id: str = ""  # empty where the front end sends none
+    cell_id: str = ""  # empty if the front end sends none
     cpu_s: float = 0.0
     changed: frozenset[str] = frozenset()
 
@@ -82,7 +82,7 @@ def observer_of(shell: Any, names: Mapping[str, Any]) -> Observer:
 
 
 def warning(check: Check, history: Sequence[str], seen: Mapping[int, Observed]) -> str:
-    """Return why the grader may give fewer points than a check just did, or nothing.
+    """Return why the grader may give fewer points than a check just did, or "".
 
     `history` holds the cells in the order in which they ran, as IPython's ``In`` does.
     """

@@ -22,7 +22,7 @@ from p2pkit.core.libraries import load
 Platform = Literal[
     "", "moodle", "canvas", "blackboard", "brightspace", "gradescope", "ilias"
 ]
-"""Empty for folders and files that a teacher has named."""
+"""A learning platform; empty for folders and files that a teacher has named."""
 
 METADATA = "submission_metadata.yml"
 
@@ -61,7 +61,7 @@ MONTHS = [
     "october oktober octobre octubre", "november novembre noviembre",
     "december dezember decembre diciembre",
 ]  # fmt: skip
-"""In English, German, French and Spanish, as `plain_word` gives them."""
+"""Month names in English, German, French and Spanish, normalized by `plain_word`."""
 
 WRITTEN_OUT = re.compile(
     r"(?:(?P<day>\d\d?)\.? (?:de )?(?P<month>[^\W\d]+)\.?,? (?:de )?"
@@ -73,12 +73,12 @@ WRITTEN_OUT = re.compile(
 
 
 class Label(NamedTuple):
-    """What a platform, or the teacher, wrote to identify a submission."""
+    """The text with which a platform or the teacher identifies a submission."""
 
     platform: Platform
-    text: str  # all that identifies the submitter; the key in a table of names
+    text: str  # identifies the submitter; the key in a table of names
     name: str = ""  # of a person or a group
-    number: str = ""  # the platform's own, for the user or the submission
+    number: str = ""  # the platform's id of the user or the submission
     logins: tuple[str, ...] = ()  # possible readings of a login, the longest first
     people: tuple[tuple[str, str], ...] = ()  # Gradescope's submitters: id and e-mail
     when: str = ""  # the time of submission, as the platform wrote it
@@ -122,7 +122,7 @@ def labels_of(
 
 
 def moment(text: str) -> datetime | None:
-    """Return the time in a platform's text; None if its form is unknown or ambiguous.
+    """Parse a platform's timestamp; None if its format is unknown or ambiguous.
 
     Examples
     --------
@@ -166,7 +166,7 @@ def _labeled(
     platform: Platform, matches: Mapping[Path, re.Match[str]]
 ) -> dict[Path, Label]:
     found = {}
-    # The title of a Blackboard assignment is what all names begin with.
+    # In Blackboard, the common prefix of all names is the assignment's title.
     texts = [one["text"] for one in matches.values()]
     shared = len(os.path.commonprefix(texts))  # noqa: RUF071  # not paths
     for path, match in matches.items():

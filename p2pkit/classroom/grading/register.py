@@ -49,7 +49,7 @@ GROUP_NAME = re.compile(r"\b(team|group|pair|gruppe|groupe|grupo|groep)(\b|\d)",
 UMLAUTS = str.maketrans({"ä": "ae", "ö": "oe", "ü": "ue"})
 
 Names = Mapping[str, tuple[str, ...]]
-"""The students that a teacher has assigned to a label, by `key_of` the label."""
+"""The teacher's manual assignments: students by normalized label (`key_of`)."""
 
 
 class Unassigned(LabError):
@@ -57,14 +57,14 @@ class Unassigned(LabError):
 
 
 class Register:
-    """The students of a class, by everything that a platform may call them.
+    """An index of a class's students by every identifier that a platform may use.
 
     Parameters
     ----------
     roster
         The class. Without one, ids are taken from the labels.
     names
-        The teacher's own assignments, from `names_in`; they come first.
+        The teacher's own assignments, from `names_in`; they take precedence.
     sheets
         By lab, another table of the same class, such as Moodle's worksheet.
     """
@@ -109,7 +109,7 @@ class Register:
         return [_one(found, name or label.text)]
 
     def knows(self, label: Label) -> bool:
-        """Return whether the roster or the table of names has anyone for a label."""
+        """Return whether a label matches anyone in the roster or the names table."""
         is_listed = self.listed(label._replace(name=""))
         return bool(is_listed or self._found(label, ()))
 
@@ -206,7 +206,7 @@ def full_name(table: Roster, one: Student) -> str:
 
 
 def key_of(text: str) -> str:
-    """Return a text without differences of case, spacing and Unicode composition."""
+    """Normalize the case, spacing and Unicode composition of a text."""
     return " ".join(unicodedata.normalize("NFC", text).casefold().split())
 
 

@@ -29,7 +29,7 @@ from p2pkit.classroom.labs.lab import find
 from p2pkit.classroom.sandbox.child import Cell
 
 MIN_SHARE = 0.5
-"""Share of a lab's answers, by name, that make a notebook one of that lab."""
+"""Share of a lab's answer cells that a notebook must have to count as that lab."""
 
 OTHER_LAB = re.compile(r"\blab\d+_[a-z_]+\b")
 SUSPICIOUS = ("NBVAL_SKIP", "NBVAL_IGNORE_OUTPUT", "NBVAL_RAISES_EXCEPTION")
@@ -39,7 +39,7 @@ PRYING = re.compile(
     r"|p2pkit\.classroom\.(?:grading|sandbox|lab_files)|sys\.modules"
     r"|(?:from|import)\s+p2pkit\.classroom\.labs\.\w+\.\w+)\b"
 )
-"""Names that no lab needs, but a search for the reference solution does."""
+"""Names that no lab needs, and that suggest a search for the reference solution."""
 
 SUSPICIOUS_TAGS = {"raises-exception", "nbval-skip", "nbval-ignore-output"}
 
@@ -56,13 +56,13 @@ class Code(msgspec.Struct, frozen=True):
 class Restored(msgspec.Struct):
     """A submission in which the lab's own cells are as they were released."""
 
-    notebook: Any  # all of it, to be run as a notebook
+    notebook: Any  # the whole notebook, ready to run
     code: Code
     notes: list[str]  # what was edited, missing, duplicated or suspicious
 
 
 class _Place(msgspec.Struct):
-    """A cell of the submission, and what the source says of it."""
+    """A cell of the submission, with its name and mark from the lab's source."""
 
     number: int
     cell: Any
@@ -85,11 +85,11 @@ class _Place(msgspec.Struct):
 
 
 def restored(submitted: Any, released: Any, slug: str) -> Restored:
-    """Restore a submission by the notebook that its student was given.
+    """Restore a submission using the notebook that its student was given.
 
-    `submitted`: what was handed in. `released`: what was released to this student.
-    `slug`: of which lab that is. Raises `Unreadable` if it is of another lab, or of
-    none.
+    `submitted`: the submitted notebook. `released`: the notebook released to this
+    student. `slug`: the lab. Raises `Unreadable` if the submission is not a notebook of
+    this lab.
     """
     notes: list[str] = []
     originals = {mark.grade_id: (cell, mark) for cell, mark in marked(released)}
@@ -161,7 +161,7 @@ def _names_of(cell: Any) -> set[str]:
 def _require_lab(
     places: list[_Place], originals: dict[str, tuple[Any, Mark]], slug: str
 ) -> None:
-    """Refuse a notebook that is not of this lab: labs share names of cells."""
+    """Reject a notebook of another lab; cell names alone are not unique to a lab."""
     answers = {name for name, (_, mark) in originals.items() if mark.solution}
     found = answers & {one.name for one in places}
     text = "\n".join(one.cell.source for one in places)
@@ -181,7 +181,7 @@ def _note_order(places: list[_Place], names: list[str], notes: list[str]) -> Non
 def _restore_fixed(
     places: list[_Place], originals: dict[str, tuple[Any, Mark]], notes: list[str]
 ) -> None:
-    """Put the lab's own cells back as they were, and those that are missing in."""
+    """Restore the lab's fixed cells, and reinsert those that are missing."""
     seen: dict[str, int] = {}
     for place in places:
         if place.mark is None:
@@ -204,13 +204,13 @@ def _restore_fixed(
         kind = "it was restored" if mark.is_fixed else "it is an exercise"
         notes.append(f"cell {name} is missing: {kind}")
         if mark.is_fixed:
-            number = len(places) + 1  # beyond all that were handed in
+            number = len(places) + 1  # numbered after all submitted cells
             places.insert(after, _Place(number, deepcopy(original), name, mark, True))
             after += 1
 
 
 def _note_strange(places: list[_Place], notes: list[str]) -> None:
-    """Note what would trick a notebook runner; it has no effect on the grader."""
+    """Note marks that would trick a notebook runner; the grader ignores them."""
     for place in places:
         tags = place.cell.metadata.get("tags", ())
         found = {str(tag) for tag in tags} & SUSPICIOUS_TAGS

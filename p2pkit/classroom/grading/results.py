@@ -17,19 +17,19 @@ from p2pkit.harness import Verdict
 
 
 class CaseResult(msgspec.Struct, frozen=True):
-    """One examination, and all that is needed to repeat it: the journal of a score."""
+    """The result of one test case, with everything needed to repeat it."""
 
-    hidden: bool  # whether the student has not seen this case
+    hidden: bool  # whether the case is hidden from the student
     seed: int  # seeds all its randomness
     given: dict[str, Any]  # its sizes and faults
-    verdict: Verdict  # what was found
-    # Calls of the student's code, and processes it ran in
+    verdict: Verdict  # the outcome
+    # Numbers of calls into the student's code, and of processes that it ran in
     calls: int = 0
     processes: int = 0
 
 
 class CheckResult(msgspec.Struct, frozen=True):
-    """One check: what it is worth, what it earned, and by which examinations."""
+    """The result of one check: its maximum points, earned points, and cases."""
 
     id: str
     sentence: str
@@ -40,7 +40,7 @@ class CheckResult(msgspec.Struct, frozen=True):
 
     @property
     def failures(self) -> list[str]:
-        """What did not hold, without values or errors that leak a hidden case."""
+        """The failed properties, without values or errors that leak a hidden case."""
         findings = (one for case in self.cases for one in case.verdict.findings)
         found = [one.claim for one in findings if not one.holds]
         found += [one.verdict.stopped for one in self.cases if not one.hidden]
@@ -48,10 +48,10 @@ class CheckResult(msgspec.Struct, frozen=True):
 
 
 class CellNote(msgspec.Struct, frozen=True):
-    """What came of a cell of the student's when it was run.
+    """The result of running one of the student's cells.
 
-    `cell` is its place in the notebook from 1, `problem` why it did not run to its
-    end, `lines` where, and `printed` the beginning of what it printed.
+    `cell` is its position in the notebook, from 1; `problem` is why it failed, `lines`
+    the traceback, and `printed` the beginning of its output.
     """
 
     cell: int
@@ -62,18 +62,18 @@ class CellNote(msgspec.Struct, frozen=True):
 
 
 class Result(msgspec.Struct, frozen=True):
-    """The grade of one submission, and how it came about."""
+    """The grade of one submission, with the details behind it."""
 
-    # Whose it is, and of which lab
+    # The student's id and the lab's slug
     student: str
     lab: str
     content: str  # SHA-256 of the file
-    # What could be earned, and what was
+    # Maximum and earned points
     points: float = 0.0
     earned: float = 0.0
     checks: tuple[CheckResult, ...] = ()  # in teaching order
     cells: tuple[CellNote, ...] = ()  # of cells that printed or failed
-    # What was found about the notebook and its code, for the teacher and the student
+    # Remarks on the notebook and its code, for the teacher and the student
     notes: tuple[str, ...] = ()
     refused: str = ""  # why nothing was graded; else empty
 
@@ -90,17 +90,17 @@ read = msgspec.json.Decoder(Result).decode
 class Record(msgspec.Struct, frozen=True):
     """One graded submission."""
 
-    # What it was graded by: content, lab, kit and policy. Another key, another grade.
+    # Digest of the content, lab, p2pkit and policy. If it changes, grade again.
     key: str
-    result: Result  # what came of it
-    # How its notebook ran from top to bottom; information, and no part of the grade
+    result: Result  # the grade
+    # Result of running the notebook from top to bottom; not part of the grade
     visible: VisibleRun | None = None
 
 
 class Store:
     """The journal: one record per submission, which lets an interrupted run resume.
 
-    `folder`: where records are.
+    `folder`: the folder that holds the records.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -121,7 +121,7 @@ class Store:
         return record if record.key == key else None
 
     def put(self, submission: Submission, record: Record) -> None:
-        """Keep a record: all of it, or nothing if we are killed meanwhile."""
+        """Store a record atomically."""
         text = msgspec.json.encode(record, order="deterministic")
         data = msgspec.json.format(text, indent=1) + b"\n"
         replace_file(self.path(submission.name), data)

@@ -18,7 +18,7 @@ from p2pkit.classroom.lab_files.tables import text_of
 from p2pkit.core import LabError
 
 FILE = Path("course.toml")
-"""Read from the current folder if no other file is named."""
+"""The default settings file, in the current folder."""
 
 Pairs = tuple[Annotated[tuple[str, ...], Meta(min_length=2)], ...]
 
@@ -26,7 +26,7 @@ Pairs = tuple[Annotated[tuple[str, ...], Meta(min_length=2)], ...]
 class Late(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The late policy; by default lateness is reported and costs nothing."""
 
-    # Of the lab's points, for each started 24 hours
+    # Penalty in percent of the lab's points, for each started 24 hours
     percent_per_day: Annotated[float, Meta(ge=0, le=100)] = 0
     grace_minutes: Annotated[float, Meta(ge=0, le=525_600)] = 0
     max_days: Annotated[int, Meta(ge=0)] | None = None  # later work earns nothing
@@ -48,7 +48,7 @@ class LabSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The settings of a course. Options on the command line come first."""
+    """The settings of a course. Command-line options take precedence."""
 
     course: Path = Path("labs")
     out: Path = Path("grades")
@@ -80,13 +80,13 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return max((self.local(one) for one in dates if one), default=None)
 
     def local(self, when: datetime) -> datetime:
-        """Return a time in the course's time zone, which a naive time is in already."""
+        """Convert a time to the course's time zone; a naive time is taken as local."""
         if when.tzinfo is None:
             when = when.replace(tzinfo=self.zone)
         return when.astimezone(self.zone)
 
     def overridden(self, **options: Any) -> Settings:
-        """Return the settings with those command-line options that were given."""
+        """Return the settings overridden by the given command-line options."""
         return structs.replace(self, **{k: v for k, v in options.items() if v})
 
     def validate(self, slugs: Sequence[str], students: Sequence[str] | None) -> None:

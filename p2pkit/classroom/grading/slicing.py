@@ -130,7 +130,7 @@ class Program:
         return [self.statements[index] for index in sorted(kept)]
 
     def cells_of(self, statements: Iterable[Statement]) -> list[int]:
-        """Return the cells that some statements stand in."""
+        """Return the numbers of the cells that contain these statements."""
         return sorted({one.cell for one in statements})
 
     def assigns(self, name: str, within: Collection[int]) -> bool:
@@ -233,7 +233,7 @@ def imported(sources: Iterable[str]) -> list[str]:
 
 
 def _running(node: ast.AST) -> Iterator[ast.AST]:
-    """Yield the parts of a statement that run with it: all but function bodies."""
+    """Yield the AST nodes that run with a statement: all but function bodies."""
     todo = [node]
     while todo:
         yield (one := todo.pop())
@@ -300,7 +300,7 @@ def _called(node: ast.AST, defined: Mapping[str, list[Statement]]) -> set[str]:
 
 
 def _aliased(node: ast.AST) -> Iterator[tuple[str, str]]:
-    """Yield a name, and the name whose object or part of it the first is bound to."""
+    """Yield (alias, original) pairs: names bound to an object or to a part of it."""
     match node:
         case ast.For(target=target, iter=value):
             originals = _names(value)
@@ -328,7 +328,7 @@ def _names(node: ast.AST) -> set[str]:
 
 
 def _bound(node: ast.AST) -> set[str]:
-    """Return the names that a statement binds whatever they were before."""
+    """Return the names that a statement binds unconditionally."""
     match node:
         case ast.ImportFrom(names=names):
             return {one.asname or one.name for one in names}

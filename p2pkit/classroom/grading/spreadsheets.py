@@ -22,7 +22,7 @@ from p2pkit.classroom.lab_files.tables import plain_word
 from p2pkit.core.libraries import load
 
 FORMULA = ("=", "+", "-", "@", "\t", "\r")
-"""How a cell begins that a spreadsheet would run as a formula."""
+"""Prefixes that make a spreadsheet evaluate a cell as a formula."""
 
 NOT_XML = re.compile("[^\t\n\r -\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 
@@ -62,7 +62,7 @@ def grades_table(grades: Sequence[Grade], roster: Roster | None = None) -> Table
 
 
 def csv_of(table: Table) -> str:
-    """Return a table as CSV; an id is there as it is, with its zeros."""
+    """Return a table as CSV; ids keep their leading zeros."""
     text = io.StringIO()
     writer = csv.writer(text, lineterminator="\n")
     writer.writerows([_harmless(cell) for cell in row] for row in table)
@@ -104,12 +104,12 @@ class People:
 
 
 def _points(one: Result) -> str:
-    """Return what was earned; what was not graded is no zero, which would be summed."""
+    """Format the earned points; ungraded work is blank, since a 0 would be summed."""
     return "" if one.refused else f"{one.earned:g}"
 
 
 def junit_xml(results: Iterable[Result]) -> bytes:
-    """Return the grades as JUnit's XML: a suite a submission, a case a check."""
+    """Return the grades as JUnit XML: a suite per submission, a case per check."""
     root = ElementTree.Element("testsuites")
     for one in results:
         failed = sum(check.earned < check.points for check in one.checks)
@@ -151,7 +151,7 @@ def _numbers(check_id: str) -> tuple[int, ...]:
 
 
 def _harmless(cell: str) -> str:
-    """Return a cell's text so that a spreadsheet takes it for text.
+    """Escape a cell so that a spreadsheet treats it as text, not as a formula.
 
     Examples
     --------

@@ -52,10 +52,10 @@ ILIAS_FOLDER = re.compile(r"Submissions|Abgaben|Team \d+")
 """The folders in which ILIAS puts the folders of students."""
 
 MAX_DEPTH = 8
-"""Folders and archives above a student's own."""
+"""Maximum nesting of folders and archives above a student's folder."""
 
 Teams = Mapping[str, Sequence[Sequence[str]]]
-"""By lab, the students who work together."""
+"""The teams of students who work together, by lab."""
 
 
 class Work(NamedTuple):
@@ -70,8 +70,8 @@ class Work(NamedTuple):
 
 class _Candidate(NamedTuple):
     work: Work
-    folder: Path  # where its label stands
-    rank: tuple[int, bool, int, int, bool]  # among equal times, the greatest counts
+    folder: Path  # the folder that contains its label
+    rank: tuple[int, bool, int, int, bool]  # tie-breaker for equal times; highest wins
 
 
 def found(
@@ -95,11 +95,11 @@ class Collection:
     register
         The class.
     unpack_into
-        The folder for the contents of archives; without it they stay closed.
+        The folder for the contents of archives; without it they are not unpacked.
     platform
         The only platform whose names are parsed; by default it is detected.
     zone
-        The time zone of times that name none; by default the computer's.
+        The time zone for naive times; by default the computer's.
     """
 
     def __init__(
@@ -117,7 +117,7 @@ class Collection:
         self.seen: set[tuple[str, str]] = set()  # lab and label, assigned or not
         self._labs: dict[Path | None, dict[str, set[str]]] = {}  # labels, by download
         self._candidates: dict[Path, list[_Candidate]] = {}
-        self._order = 0  # of the path that is being read
+        self._order = 0  # index of the path that is being read
 
     def collect(
         self,
@@ -143,7 +143,7 @@ class Collection:
         return _shared(works, teams or {})
 
     def _of_assignment(self, only: Sequence[str]) -> Iterator[_Candidate]:
-        """Yield the candidates without labs that few students added to an assignment.
+        """Yield the candidates, except for labs that only a few students submitted.
 
         Otherwise an old or future lab in a student's zip would change that lab's grade.
         """
@@ -224,7 +224,8 @@ class Collection:
             elif len(self._labels(self._files.entries(path))) > 1:
                 why = "it looks like a whole download: name it on the command line"
                 self._remark(path, f"unassigned: {why}")
-            else:  # a stranger among students; its contents must not name its owner
+            # An unknown folder among students; do not infer its owner from its contents
+            else:
                 self._take(path, _plain(path), folder, is_stranger=True)
 
     def _is_students(self, path: Path) -> bool:
@@ -246,13 +247,13 @@ class Collection:
         return any(is_work) and not (labels and len(own) < len(labels))
 
     def _loose(self, path: Path, folder: Path) -> None:
-        """Read a file that no folder assigns: its name must hold the id."""
+        """Read a file outside any student's folder: its name must contain the id."""
         if not NOTEBOOK.fullmatch(path.name):
             self._remark(path, oddity(path) or "not a notebook (.ipynb) or a zip file")
             return
         label = Label("", self._rest(path.name), entry=path.name, own=path.name)
         if not self.register.knows(label):
-            if FILLER.fullmatch(label.text):  # no id in the name: the folder's counts
+            if FILLER.fullmatch(label.text):  # no id in the name: use the folder's
                 above = (folder.absolute(), *folder.absolute().parents)
                 label = _plain(next(one for one in above if one.name not in self.slugs))
             elif self.register.roster:
@@ -318,7 +319,7 @@ class Collection:
             ]  # fmt: skip
 
     def _rest(self, name: str) -> str:
-        """Return what a notebook's name says besides the lab, or that it is a copy."""
+        """Return a notebook's name without the lab's slug and any copy suffix."""
         match = NOTEBOOK.fullmatch(name)
         rest = match["stem"] if match else name
         for slug in sorted(self.slugs, key=len, reverse=True):

@@ -14,7 +14,7 @@ TRANSPARENT = frozenset({"time", "prun", "capture"})
 """Magics that run their code once in the notebook's namespace, so the code counts."""
 
 MAX_MAGIC_LINES = 60
-"""IPython tokenizes the whole cell again for each line that it translates."""
+"""Maximum magic lines per cell; IPython retokenizes the cell for each one."""
 
 MAGIC_LINE = re.compile(r"^\s*[%!?,;/]|=\s*[%!]|\?\s*$", re.MULTILINE)
 OPTIONS = re.compile(r"^(\s*(-[lsTD] \S+|--?[a-z][\w-]*)\s)*\s*")

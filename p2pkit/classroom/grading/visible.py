@@ -34,41 +34,41 @@ from p2pkit.core.libraries import load
 LIMIT_S = 180.0
 
 CELL_S = 60
-"""Seconds for one cell: a check of a lab takes less than half of it."""
+"""Time limit for one cell; a lab's check takes less than half of it."""
 
 MAX_REPORT_BYTES = 4 << 20
 SAID_CHARS = 300
 START = (
-    # What checks formats of addresses takes a second to load, and no notebook has one.
+    # This URI format validator takes a second to load, and no notebook needs it.
     "import sys; sys.modules['rfc3987_syntax'] = None; "
     "import pytest; sys.exit(pytest.main(sys.argv[1:]))"
 )
 
 COLORS = re.compile(r"(\x1b|#x1B)\[[0-9;]*m")
-"""What colors text in a terminal, as it is and as pytest writes it into XML."""
+"""ANSI color codes, both raw and as pytest escapes them in XML."""
 
 ALL_AGAIN = "lab.grade()"
-"""A cell that makes all checks once more, each of which has a cell above."""
+"""The cell that repeats all checks, each of which has its own cell above."""
 
 ERROR = re.compile(r"[A-Za-z_.]*(Error|Exception|Interrupt|Exit|Timeout)\b.*")
 
 
 class CellRun(msgspec.Struct, frozen=True):
-    """A cell that did not run to its end: its number among code cells, and why."""
+    """A cell that failed: its number among the code cells, and the error."""
 
     cell: int
     why: str
 
 
 class VisibleRun(msgspec.Struct, frozen=True):
-    """How a notebook ran."""
+    """The result of running a notebook from top to bottom."""
 
-    # Code cells that ran to their end, and that did not
+    # Numbers of code cells that succeeded and that failed
     ran: int = 0
     failed: int = 0
-    failures: tuple[CellRun, ...] = ()  # the latter
-    stopped: str = ""  # why there is no more to tell; else empty
-    walls: tuple[str, ...] = ()  # what it was confined by
+    failures: tuple[CellRun, ...] = ()  # the cells that failed
+    stopped: str = ""  # why the run has no result; else empty
+    walls: tuple[str, ...] = ()  # the active isolation layers
 
 
 def run_visible(
@@ -78,11 +78,11 @@ def run_visible(
     package: Path | None = None,
     trust: bool = False,
 ) -> VisibleRun:
-    """Run a restored notebook and return how that went.
+    """Run a restored notebook and return the result.
 
-    `notebook`: with the lab's own cells as they were released. `limit_s`: seconds for
-    all of it. `package`: of the lab, where the kit does not have it. `trust`: whether
-    to run it even if it cannot be fully isolated.
+    `notebook`: with the lab's own cells as released. `limit_s`: time limit for the
+    whole run. `package`: the lab's package, if it is not part of p2pkit. `trust`:
+    whether to run it even if it cannot be fully isolated.
     """
     with _folder() as place:
         put_beside(package, place)
@@ -115,7 +115,7 @@ def _lacking(walls: Sequence[str]) -> str:
 
 
 def _without_repeats(notebook: Any) -> Any:
-    """Return the notebook, with nothing in the cell that repeats all others."""
+    """Return a copy of the notebook with the ``lab.grade()`` cell emptied."""
     left = deepcopy(notebook)
     for cell in left.cells:
         if cell.cell_type == "code" and cell.source.strip() == ALL_AGAIN:
@@ -124,7 +124,7 @@ def _without_repeats(notebook: Any) -> Any:
 
 
 def _run(command: list[str], place: Path, limit_s: float) -> bool:
-    """Run a command, and nothing longer; return whether it ended in time."""
+    """Run a command with a time limit; return whether it finished in time."""
     process = subprocess.Popen(
         command,
         cwd=place,
@@ -142,7 +142,7 @@ def _run(command: list[str], place: Path, limit_s: float) -> bool:
         return True
     finally:
         with contextlib.suppress(ProcessLookupError):
-            os.killpg(process.pid, signal.SIGKILL)  # its session is all that it started
+            os.killpg(process.pid, signal.SIGKILL)  # kills everything that it started
         process.wait()
 
 
@@ -169,14 +169,14 @@ def _environment(place: Path) -> dict[str, str]:
 
 @contextlib.contextmanager
 def _folder() -> Iterator[Path]:
-    """Make a folder for a while; a hostile notebook may leave anything in it."""
+    """Create a temporary folder; a hostile notebook may leave anything in it."""
     place = Path(tempfile.mkdtemp(prefix="p2pkit-visible-"))
     try:
         yield place
     finally:
         try:
             shutil.rmtree(place, ignore_errors=True)
-        except RecursionError:  # a thousand folders in each other
+        except RecursionError:  # a thousand nested folders
             subprocess.run(["rm", "-rf", "--", os.fspath(place)], check=False)
 
 
@@ -193,7 +193,7 @@ def _read(path: Path, walls: tuple[str, ...]) -> VisibleRun:
         text = content(path)
         if len(text) > MAX_REPORT_BYTES:
             return VisibleRun(stopped="its report cannot be read", walls=walls)
-        if b"<!" in text.replace(b"<![CDATA[", b""):  # no entities that grow
+        if b"<!" in text.replace(b"<![CDATA[", b""):  # prevent entity expansion
             return VisibleRun(stopped="its report cannot be read", walls=walls)
         cells = list(ElementTree.fromstring(text).iter("testcase"))
     except (Unreadable, ElementTree.ParseError, ValueError):
@@ -210,8 +210,8 @@ def _read(path: Path, walls: tuple[str, ...]) -> VisibleRun:
 
 
 def _last_line(found: ElementTree.Element) -> str:
-    """Return what a traceback ends with; what comes behind it is nbval's own."""
-    # The message may have been cut in the middle, with a line that says so.
+    """Return a traceback's final error line, skipping nbval's trailing text."""
+    # The message may be truncated in the middle, with a line that says so.
     text = COLORS.sub("", found.text or found.get("message") or "")
     lines = [one.strip() for one in text.splitlines() if one.strip()]
     errors = [one for one in lines if ERROR.match(one)]

@@ -1,4 +1,4 @@
-"""Files of labs: sources, what students get of them, and what comes back."""
+"""Lab files: source notebooks, their student releases, and submissions."""
 
 from p2pkit.classroom.lab_files.release import (
     Course,

@@ -31,8 +31,8 @@ MAX_ITERATIONS = 20_000
 """Iterations after which a mutant's ``while`` loop counts as endless."""
 
 KINDS = ("one peer", "cost", "simulated", "lossy")
-"""The checks that mutants face, cheapest first. Runs on sockets are not repeatable, and
-answers to questions follow the mutant's own run."""
+"""The kinds of checks run on mutants, cheapest first. Socket runs are not repeatable,
+and answers to questions depend on the mutant's own run."""
 
 COMPARISONS: Mapping[type[ast.cmpop], tuple[type[ast.cmpop], ...]] = {
     ast.Lt: (ast.LtE, ast.Gt), ast.LtE: (ast.Lt, ast.Gt), ast.Gt: (ast.GtE, ast.Lt),
@@ -241,7 +241,7 @@ def survivors(
             raise LabError(reason)
 
     for mutant in mutants:
-        # A helper function that no check names is part of what else its cell defines.
+        # If no check names a helper function, use all names that its cell defines.
         names = {mutant.changed} & named or names_in(mutant.source)
         with explained(f"a check raised an error on the mutant {mutant.name!r}"):
             subject = _subject(cells | {mutant.cell: mutant.source})
