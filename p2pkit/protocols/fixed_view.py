@@ -1,4 +1,4 @@
-"""Fixed view: a node that talks to the peers it was given, and to no others.
+"""Fixed view: a node that communicates only with the peers it was given.
 
 The overlay is then exactly the run's topology, and gossip can be studied without a
 membership protocol below it.
@@ -26,10 +26,10 @@ from p2pkit.core.context import done
 
 
 class FixedView(Protocol):
-    """A node and its peers.
+    """A node with a fixed list of peers.
 
-    `view` may hold the node's own address, which is passed over: so a thousand nodes
-    of a complete graph can share one tuple.
+    `view` may contain the node's own address, which is skipped, so that all nodes of a
+    complete graph can share one tuple.
     """
 
     def __init__(self, ctx: Context, config: Any = None) -> None:
@@ -58,30 +58,30 @@ class FixedView(Protocol):
                 yield Edge("view", Contact(number, address))
 
 
-# Rounds: nodes that act once a round, on everybody's clock.
+# Rounds: nodes that act once per round, on a shared clock.
 #
-# What gossip protocols share, so that each listing is its idea alone. Rounds begin at
-# multiples of `round_s` of the run's clock, at all nodes together, which is the model
-# of the papers; with `stagger` they begin at one node after the other.
+# The common base of the gossip protocols, so that each listing shows only its idea.
+# Rounds start at multiples of `round_s`, at all nodes at once, as in the papers'
+# synchronous model; with `stagger`, each node starts at a random offset.
 # Read next: ``rumor/mongering.py``.
 
 EARLY = 1e-6
-"""Share of a round by which a timer may ring early, for sums of seconds are rounded."""
+"""Fraction of a round by which a timer may fire early due to rounding errors."""
 
 
 class RoundsConfig(Settings, frozen=True, kw_only=True):
-    """When a node acts."""
+    """The timing of gossip rounds."""
 
-    # One gossip period in seconds (memberlist's LAN preset has 0.2). An exchange shall
-    # fit into it, so that a packet takes less than half of it.
+    # One gossip period in seconds (memberlist's LAN preset has 0.2). A round trip
+    # should fit into it, so the latency should be below half of it.
     round_s: Annotated[float, Meta(gt=0.0, le=3600.0)] = 0.2
-    # Share of a round, 0 to 1, over which nodes spread their beginnings; at 0 all act
-    # at the same instant
+    # Fraction of a round, 0 to 1, over which the nodes' start times are spread; at 0
+    # all nodes act at the same instant
     stagger: Annotated[float, Meta(ge=0.0, le=1.0)] = 0.0
 
 
 class Rounds(FixedView):
-    """A node that acts once a round, from the one after `bootstrap` on."""
+    """A node that acts once per round, starting with the round after `bootstrap`."""
 
     config: RoundsConfig
 
@@ -94,12 +94,12 @@ class Rounds(FixedView):
 
     @property
     def round(self) -> int:
-        """The number of the round that is on, by the clock."""
+        """The number of the current round, derived from the clock."""
         since_s = self.ctx.now() - self._phase_s
         return int(since_s / self.config.round_s + EARLY)
 
     def on_round(self) -> None:
-        """Act; called at the beginning of each round."""
+        """Run one round; called at the start of each round."""
         raise NotImplementedError
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
@@ -109,7 +109,7 @@ class Rounds(FixedView):
         return super().bootstrap(contacts)
 
     def stop(self) -> None:
-        """Act no more."""
+        """Cancel the round timer."""
         if self._timer is not None:
             self._timer.cancel()
 

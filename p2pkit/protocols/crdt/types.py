@@ -52,7 +52,7 @@ class PNCounter:
 
 
 class Tag(Struct, frozen=True, array_like=True, tag=True):
-    """How often one writer has added an element, and whether the last add is undone."""
+    """One writer's count of adds of an element, and whether the last is removed."""
 
     element: bytes
     writer: bytes

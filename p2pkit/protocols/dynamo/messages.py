@@ -56,7 +56,7 @@ class Written(Reply, frozen=True):
 
 
 class Full(Reply, frozen=True):
-    """I have no room for another key, or for more siblings of this one."""
+    """A rejection: the replica has reached its limit of keys or of siblings."""
 
 
 class Compare(Request, frozen=True):

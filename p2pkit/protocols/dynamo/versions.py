@@ -1,9 +1,10 @@
-"""Versions: vector clocks decide which write replaces which.
+"""Versioning: vector clocks decide which write supersedes which.
 
-What it shows: a write replaces exactly what its client had read. Writes that did not
-know of each other stand side by side as *siblings*, until a client reads both and
-writes again. Each version is named by a *dot*: the replica that took it, and that
-replica's count. So two clients that write through one replica are distinguished too.
+What it shows: a write supersedes exactly the versions its client had read. Concurrent
+writes are kept as *siblings* until a client reads both and writes again. Each version
+is identified by a *dot*: the replica that accepted it and that replica's counter. So
+even two clients that write through the same replica are distinguished.
+
 Source: G. DeCandia et al., "Dynamo", SOSP 2007, section 4.4; N. Preguiça et al.,
 "Dotted Version Vectors", 2010.
 Read next: ``quorum.py``.
@@ -40,12 +41,12 @@ class Version(Struct, frozen=True, array_like=True):
         return count <= dict(clock).get(writer, 0)
 
     def rank(self) -> tuple[int, Dot, bool, bytes | None]:
-        """Order versions by time, and alike on all nodes where times are equal."""
+        """Return a sort key: the timestamp, with deterministic tie-breaking."""
         return self.time_us, self.dot, self.value is None, self.value
 
 
 class Siblings(Struct, frozen=True, array_like=True):
-    """The state of a key: the versions that stand, and a clock of all writes seen."""
+    """The state of a key: its current versions and a clock of all writes seen."""
 
     versions: tuple[Version, ...] = ()  # oldest first
     clock: Clock = ()
@@ -65,12 +66,12 @@ class Siblings(Struct, frozen=True, array_like=True):
 
 
 def join(a: Clock, b: Clock) -> Clock:
-    """Return the clock that knows what either knows: each writer's higher count."""
+    """Return the join of two vector clocks: each writer's higher count."""
     return tuple(dict(sorted(a + b)).items())
 
 
 def keep_siblings(a: Siblings, b: Siblings) -> Siblings:
-    """Merge two states. A version goes if the other side has seen it and dropped it."""
+    """Merge two states, dropping the versions that either side has superseded."""
     in_both = {one.dot for one in a.versions} & {one.dot for one in b.versions}
     kept = {
         one

@@ -29,8 +29,8 @@ class EdonkeyConfig(Settings, frozen=True, kw_only=True):
     timeout_s: Positive = 30.0  # for a reply, and for data in an open slot
     probe_s: Positive = 5.0  # for the server's test connection to a new client
     retry_s: Positive = 2.0  # before the first retry of a server or a source
-    sources_s: Positive = 300.0  # longest pause between two requests for sources
-    give_up_s: Positive = 30.0  # a download without a usable source then fails
-    queue_s: Positive = 3600.0  # longest wait in a queue
+    sources_s: Positive = 300.0  # maximum interval between requests for sources
+    give_up_s: Positive = 30.0  # time without a usable source until failure
+    queue_s: Positive = 3600.0  # maximum wait in an upload queue
     max_files: Count = 5_000  # shared by one peer
     max_indexed: Count = 100_000  # offers that a server keeps in total

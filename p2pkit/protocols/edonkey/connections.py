@@ -21,11 +21,11 @@ class Connection:
     active_s: float  # when a message last arrived
     user: bytes = b""  # empty until the hello exchange is over
     endpoint: m.Endpoint = m.NOWHERE  # as `identity` returns it
-    port: int = 0  # where it listens
+    port: int = 0  # the peer's listening port
 
 
 def identity(endpoint: m.Endpoint) -> m.Endpoint:
-    """Return what identifies a source: a low id does so without a port."""
+    """Return the key that identifies a source: a low id ignores the port."""
     return endpoint._replace(port=0) if endpoint.is_low else endpoint
 
 
@@ -81,7 +81,7 @@ class Connections:
         self.ctx.send(stream, kind(session.user, session.endpoint, server=server))
 
     def close_idle(self, busy: set[Connection | None]) -> None:
-        """Close connections that are silent and wait for nothing."""
+        """Close the connections that are idle and not in `busy`."""
         oldest_s = self.ctx.now() - self.session.config.timeout_s
         for peer in list(self.by_stream.values()):
             if peer.active_s < oldest_s and peer not in busy:

@@ -23,10 +23,10 @@ from p2pkit.protocols.edonkey.connections import Connection, Connections, identi
 from p2pkit.protocols.edonkey.files import File, md4, root_hash
 
 MAX_SOURCES = 200
-MAX_CORRUPT_PARTS = 3  # from one source, which is then not asked again
+MAX_CORRUPT_PARTS = 3  # per source, after which it is no longer used
 
 REASK_S = 600.0
-"""aMule bans a peer that keeps asking for a slot at shorter intervals than 590 s."""
+"""Interval between slot requests; aMule bans peers that ask more often than 590 s."""
 
 
 class PartVerified(Event, frozen=True):
@@ -55,10 +55,10 @@ class Queued(Event, frozen=True):
 
 @dataclass(eq=False)
 class Source:
-    """A peer that is said to have the file.
+    """A peer that reportedly has the file.
 
-    It is ``asked`` for its parts, ``idle`` while it has none for us, ``queued`` while
-    we wait for a slot, and ``sending`` in a slot.
+    Its state is ``asked`` while we await its part list, ``idle`` while it has no part
+    we need, ``queued`` while we wait for a slot, and ``sending`` once we have one.
     """
 
     endpoint: m.Endpoint
@@ -67,15 +67,15 @@ class Source:
     due_s: float = 0.0  # of the next retry, or the timeout of its state
     has: int = 0  # a bit for each part
     has_slot: bool = False
-    part: int | None = None  # what it is sending
+    part: int | None = None  # the part that it is sending
     requested: tuple[tuple[int, int], ...] = ()
     attempts: int = 0  # connection attempts since it last sent data
-    corrupt: list[int] = field(default_factory=list)  # parts that it alone spoiled
+    corrupt: list[int] = field(default_factory=list)  # bad parts that it alone sent
 
 
 @dataclass
 class Partial:
-    """A part that has arrived up to `offset`."""
+    """A partly downloaded part, received up to `offset`."""
 
     offset: int
     digest: Any = field(default_factory=md4)
@@ -83,7 +83,7 @@ class Partial:
 
 
 class Download:
-    """Completes one file; `operation` ends when every part is verified."""
+    """The download of one file; `operation` ends when every part is verified."""
 
     def __init__(self, file: File, connections: Connections) -> None:
         self.file, self.connections, self.session = (
@@ -125,7 +125,7 @@ class Download:
         return source if source and source.peer is peer else None
 
     def attach(self, peer: Connection) -> bool:
-        """Use a connection if it leads to a source that has none."""
+        """Attach a connection to its source if that has none; return whether so."""
         source = self.sources.get(peer.endpoint)
         if not source or source.peer or len(source.corrupt) >= MAX_CORRUPT_PARTS:
             return False
@@ -191,7 +191,7 @@ class Download:
                 self._on_data(source, message)
 
     def _adopt(self, hashes: Any) -> None:
-        """Take verified part hashes, and keep the parts that the store has already."""
+        """Store the verified part hashes, and check the parts already in the store."""
         self.file.hashes = hashes
         for part, expected in enumerate(hashes):
             if self.file.hash_of(part) == expected:
@@ -199,7 +199,7 @@ class Download:
         self._data_s = self._queued_s = self.ctx.now()
 
     def _pick(self, source: Source) -> int | None:
-        """Choose a part that no source is sending: a begun one, else the rarest."""
+        """Choose a part that no source is sending: a partial one, else the rarest."""
         others = [x for x in self.sources.values() if x.peer and x is not source]
         busy = {one.part for one in others}
         wanted, choices = source.has & ~self.file.have, []
@@ -294,7 +294,7 @@ class Download:
         self.operation.finish(None)
 
     def tick(self) -> None:
-        """Retry and time out sources; fail if none has been of use for too long."""
+        """Retry and time out sources; fail if the download has stalled too long."""
         now_s = self.ctx.now()
         if now_s >= self._ask_s:
             self.ask_server(2 * self._pause_s)

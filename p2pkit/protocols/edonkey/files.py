@@ -1,7 +1,7 @@
-"""Files: the two-level MD4 hash that names one, and the ``ed2k://`` link that holds it.
+"""Files: the two-level MD4 file hash, and the ``ed2k://`` link that contains it.
 
-A file is cut into parts. The hash of a file of one part is that part's MD4; otherwise
-it is the MD4 of the part hashes, so a link can verify the list from any peer.
+A file is split into parts. The hash of a one-part file is that part's MD4; otherwise it
+is the MD4 of the part hashes, so a link can verify the list from any peer.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from p2pkit.core.libraries import load
 from p2pkit.protocols.edonkey.config import PART_BYTES
 
 MAX_FILE_BYTES = 4_290_048_000
-"""The whole parts that 32-bit offsets reach; larger files need eMule's messages."""
+"""Maximum file size: the whole parts within 32-bit offsets; eMule extends this."""
 
 MAX_PARTS = 8192
 MAX_NAME_BYTES = 255
@@ -45,7 +45,7 @@ def root_hash(part_hashes: Sequence[bytes]) -> bytes:
 
 
 class Ed2kLink(NamedTuple):
-    """What an ``ed2k://`` link says; `str` returns the link."""
+    """A parsed ``ed2k://`` link; `str` formats it again."""
 
     name: str
     size_bytes: int
@@ -82,7 +82,7 @@ class Ed2kLink(NamedTuple):
 
 
 def require_valid(name: str, size_bytes: int) -> None:
-    """Raise `LocalProtocolError` for an unsafe name, or a size beyond the protocol."""
+    """Raise `LocalProtocolError` for an unsafe file name or an excessive size."""
     if name in ("", ".", "..") or re.search(r"[/\\\0-\x1f\x7f\ud800-\udfff]", name):
         reason = (
             f"the file name {brief(name)} is refused: it must be a name inside a "
@@ -128,7 +128,7 @@ class MemoryStore:
 
 @dataclass
 class File:
-    """A file at one peer, whole or in part."""
+    """A complete or partial file at one peer."""
 
     link: Ed2kLink
     store: Store
@@ -173,7 +173,7 @@ class File:
         return range(start, min(start + self.part_bytes, self.link.size_bytes))
 
     def hash_of(self, part: int) -> bytes:
-        """Return the MD4 of what the store holds of a part."""
+        """Return the MD4 of a part as currently stored."""
         digest, span = md4(), self.span(part)
         for start in span[::READ_BYTES]:
             digest.update(self.store.read(start, min(READ_BYTES, span.stop - start)))

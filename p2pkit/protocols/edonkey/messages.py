@@ -14,7 +14,7 @@ from p2pkit.core import Address, LocalProtocolError, Message
 LOW_IDS = 1 << 24
 
 BLOCK_BYTES = 184_320
-"""The longest range that one request may name."""
+"""Maximum length of one requested range."""
 
 
 def high_id(host: str) -> int:
@@ -33,7 +33,7 @@ def high_id(host: str) -> int:
 
 
 def user_hash(node_id: int) -> bytes:
-    """Return a node's name on the wire; Wireshark requires eMule's two marker bytes."""
+    """Return a node's user hash, with the two eMule marker bytes Wireshark needs."""
     made = bytearray((node_id % (1 << 128)).to_bytes(16, "big"))
     made[5], made[14] = 0x0E, 0x6F
     return bytes(made)
@@ -55,7 +55,7 @@ class Endpoint(NamedTuple):
 
     @property
     def address(self) -> Address:
-        """Where it listens, unless its id is low."""
+        """The listening address; meaningful only for a high id."""
         return str(IPv4Address(self.id.to_bytes(4, "little"))), self.port
 
 
@@ -199,7 +199,7 @@ class StatusRequest(Message, frozen=True):
 
 
 class FileStatus(Message, frozen=True):
-    """One bit for each part that the sender has; no parts stands for all."""
+    """A bitmap of the parts that the sender has; ``parts == 0`` means all of them."""
 
     hash: bytes
     parts: int
@@ -232,7 +232,7 @@ class SlotTaken(Message, frozen=True):
 
 
 class RequestParts(Message, frozen=True):
-    """Up to three (start, end) ranges; it repeats those that are still open."""
+    """A request for up to three (start, end) ranges, repeating unfinished ones."""
 
     hash: bytes
     ranges: tuple[tuple[int, int], ...]

@@ -1,4 +1,4 @@
-"""An eDonkey node: a peer, or in a cluster's first node the server."""
+"""An eDonkey node: a peer or, for the first node of a cluster, the server."""
 
 from __future__ import annotations
 
@@ -65,13 +65,13 @@ class Edonkey(Protocol):
 
     @staticmethod
     def choose_id(rng: Rng, address: Address, config: Any) -> int:
-        """Derive the id from the address: aMule bans a new user hash at an old one."""
+        """Derive the id from the address: aMule bans peers whose user hash changes."""
         if address[0] == "0.0.0.0":
             return rng.getrandbits(160)
         return Protocol.choose_id(rng, address, config)
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[Any]:
-        """Log in at a contact, or at the server that it names; or become the server."""
+        """Log in to a contact or to the server it names, or become the server."""
         others = [
             m.Endpoint.at(x).address for x in contacts if x != self.ctx.me.address
         ]
@@ -172,7 +172,7 @@ class Edonkey(Protocol):
             download.tick()
 
     def _assign(self, peer: Connection) -> None:
-        """Give a peer to one download: it keeps one place in its queue for us."""
+        """Assign a peer to one download, since it gives us only one queue position."""
         downloads = list(self.downloads.values())
         for download in downloads:
             source = download.sources.get(peer.endpoint)
@@ -262,7 +262,7 @@ class Edonkey(Protocol):
                     download.receive(source, message)
                 except RemoteProtocolError:
                     raise
-                except P2PError as error:  # of the store
+                except P2PError as error:  # the store failed
                     download.end(error)
                 if gained := download.received_bytes - before:
                     self.uploads.account(peer.user).received += gained

@@ -1,6 +1,6 @@
 """The index server: it assigns ids, answers searches, and relays callback requests.
 
-It stores no content. What it knows comes from the clients that are logged in, and is
+It stores no content. Its index is built from the offers of logged-in clients, which are
 dropped with their connections.
 """
 
@@ -151,7 +151,7 @@ class Ed2kServer(Protocol):
                 raise RemoteProtocolError("unexpected message")
 
     def _probe(self, client: Client, login: m.Login) -> None:
-        """Connect to a new client: it gets a high id only if it answers there."""
+        """Connect back to a new client; it gets a high id only if it responds."""
         address = client.address = client.stream[0], login.endpoint.port
         client.user = login.user
         client.timer.cancel()
@@ -218,7 +218,7 @@ class Ed2kServer(Protocol):
             self.ctx.send(called.stream, m.CallbackRequested(caller.endpoint))
 
     def neighbors(self) -> Iterator[Edge]:
-        """Yield the other servers, and the clients by their kind of id."""
+        """Yield the other servers, and the clients labeled high id or low id."""
         yield from super().neighbors()
         for client in self.clients.values():
             if client.address and client.endpoint.id:

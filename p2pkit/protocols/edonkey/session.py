@@ -68,7 +68,7 @@ class Session:
         return m.Endpoint(self.id, self.ctx.me.address[1])
 
     def join(self, servers: Sequence[Address]) -> Operation[int]:
-        """Log in afresh, and return the client id; a failed login is retried later."""
+        """Log in again and return the client id; a failed login is retried later."""
         self.servers = list(dict.fromkeys([*self.servers, *servers]))[:MAX_SERVERS]
         if self.joined.done:
             self.joined = Operation("bootstrap", began_s=self.ctx.now())

@@ -48,7 +48,7 @@ class Account:
 
 @dataclass
 class Waiter:
-    """A peer in the queue or in a slot; its place outlasts its connection."""
+    """A peer in the queue or in a slot; it keeps its position if it disconnects."""
 
     peer: Connection
     since_s: float
@@ -71,7 +71,7 @@ class Uploads:
     ) -> None:
         self.ctx, self.config = ctx, config
         self.files, self.connections = files, connections
-        self.queue: dict[bytes, Waiter] = {}  # by user hash, as the next two
+        self.queue: dict[bytes, Waiter] = {}  # this and the next two: by user hash
         self.slots: dict[bytes, Waiter] = {}
         self.accounts: Recent[bytes, Account] = Recent(MAX_CREDITS)
         self._is_pausing = False
@@ -147,7 +147,7 @@ class Uploads:
     def _on_request(self, peer: Connection, file: File, ranges: Any) -> None:
         slot = self.slots.get(peer.user)
         if slot is None or slot.peer is not peer:
-            return  # it crossed our SlotTaken
+            return  # it was sent before our SlotTaken arrived
         if not all(b - a <= m.BLOCK_BYTES and file.holds(a, b) for a, b in ranges):
             raise RemoteProtocolError("invalid range")
         wanted = tuple(dict.fromkeys((file.link.hash, a, b) for a, b in ranges))
@@ -159,7 +159,7 @@ class Uploads:
         self._send_data()
 
     def _send_data(self) -> None:
-        """Send packets to the slots in turn, at the configured rate."""
+        """Send packets to the slots round-robin, at the configured rate."""
         while not self._is_pausing:
             slot = next((one for one in self.slots.values() if one.pending), None)
             if slot is None:

@@ -27,7 +27,7 @@ INTEGER_TAGS = {3: 4, 4: 4, 5: 1, 8: 2, 9: 1, 11: 8}
 
 
 class Reader:
-    """Takes fields off the front of a message."""
+    """Reads the fields of a message sequentially."""
 
     def __init__(self, data: bytes) -> None:
         self.data, self.at = data, HEADER.size
@@ -247,7 +247,7 @@ def _frame_bytes(data: bytes | bytearray, start: int) -> int:
 
 
 class EdonkeyFraming:
-    """Cuts a stream into frames, which keep their headers."""
+    """Splits a stream into frames, which keep their headers."""
 
     def start(self) -> Self:
         return self

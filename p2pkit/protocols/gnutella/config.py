@@ -54,7 +54,7 @@ class GnutellaConfig(Settings, frozen=True, kw_only=True):
         Maximum queries whose reverse path is remembered. The oldest is evicted, and
         then no longer recognized as a duplicate.
     max_hits : int
-        Files named in one answer; 200 of the longest names still fit a message.
+        Maximum files per QueryHit; 200 of the longest names still fit a message.
     speed_kbit : int
         The link speed that the node advertises.
     """
@@ -79,7 +79,7 @@ class GnutellaConfig(Settings, frozen=True, kw_only=True):
     speed_kbit: Count = 1000
 
     def fitted(self, *, links: int, one_host: bool) -> Self:
-        """Return settings for a given topology, and for peers that share a host."""
+        """Return these settings adjusted for a fixed topology or a shared host."""
         return self.of(
             self,
             grow=self.grow and not links,
@@ -105,7 +105,7 @@ class SupernodesConfig(GnutellaConfig, frozen=True, kw_only=True):
     ttl : int
         The TTL of queries; 4 reaches far, because ultrapeers have many links.
     max_leaves : int
-        Leaves that an ultrapeer takes (32 to 75 in servents of 2003).
+        Maximum leaves per ultrapeer (32 to 75 in servents of 2003).
     ultrapeers_per_leaf : int
         Ultrapeers that a leaf connects to, so that it survives the failure of one.
     needed_at : float
@@ -137,32 +137,32 @@ class SupernodesConfig(GnutellaConfig, frozen=True, kw_only=True):
 
 
 class QueryHeard(Heard, frozen=True):
-    """A question has reached a servent for the first time, or was asked there."""
+    """A servent originated a query or received it for the first time."""
 
 
 class HitRouted(Event, frozen=True):
-    """A hit has come by on its way back to where the question was asked."""
+    """A servent received a hit on the reverse path to the query's originator."""
 
-    query: bytes  # the question's id
+    query: bytes  # the query's GUID
     sender: Address  # the neighbor that the hit came from
     hops: int  # links the hit has crossed
 
 
 class Connected(Event, frozen=True):
-    """A link has come up."""
+    """A link to a peer was established."""
 
-    peer: Address  # where the other end listens
-    role: str  # what kind of link it is, as `neighbors` says
+    peer: Address  # the peer's listening address
+    role: str  # the kind of link, as in `neighbors`
 
 
 class Disconnected(Event, frozen=True):
-    """A link is gone."""
+    """A link to a peer was closed."""
 
     peer: Address
 
 
 class RoleChanged(Event, frozen=True):
-    """A servent has taken another role, and why."""
+    """A servent changed its role, for the given reason."""
 
     role: str
     reason: str

@@ -56,7 +56,7 @@ def _search(stage: Stage) -> Script:
 
 
 def _fix_roles_and_share(stage: Stage) -> Script:
-    """Keep the elected roles: a node that changes its role drops its open queries."""
+    """Freeze the elected roles, since a role change drops a node's open queries."""
     yield [one.apply(_keep_role) for one in stage.alive]
     yield from share_songs(stage.alive)
 

@@ -9,8 +9,8 @@ still needed. Each remaining neighbor gets a share of those, which sets its TTL.
 Overlapping paths make the estimate too high, so the last neighbors may have to be asked
 as well.
 
-A leaf of ours asks one of its ultrapeers to do this for it, and says how much is
-enough. Those of 2003 ask all of their ultrapeers, who do it for every query of a leaf;
+A p2pkit leaf delegates this to one ultrapeer, and says how many results it
+wants. Leaves of 2003 query all their ultrapeers, each of which runs a dynamic query;
 so do ours for third-party leaves.
 Source: A. Fisk, "Gnutella Dynamic Query Protocol v0.1", LimeWire LLC (2003), with
 shorter waits. Read first: ``query_tables.py``.
@@ -41,16 +41,16 @@ Wait = Annotated[float, Meta(gt=0.0, le=60.0)]
 
 
 class Dynamic(Rule, frozen=True, kw_only=True):
-    """Search by probing and widening, until the search has what it wants."""
+    """Dynamic querying: probe, then widen the search until it has enough hits."""
 
-    # Neighbors that are asked at first, and only for themselves and their leaves
+    # Neighbors in the probe query, which reaches only them and their leaves
     probes: Annotated[int, Meta(ge=1, le=64)] = 2
-    # Time for hits to come, before the next neighbor is asked (2.4 in the source)
+    # Time to wait for hits before querying the next neighbor (2.4 in the source)
     wait_s: Wait = 0.5
     total_s: Annotated[float, Meta(gt=0)] = 15.0  # how long the search lasts
 
     def begin(self, router: Router, search: Search) -> None:
-        """Guide the question, or have an ultrapeer of ours do it."""
+        """Run the dynamic query or, at a leaf, delegate it to an ultrapeer."""
         if not isinstance(router, UltrapeerRouter):
             reason = "only ultrapeers and leaves search dynamically: use Supernodes"
             raise LocalProtocolError(reason)
@@ -68,26 +68,26 @@ class Dynamic(Rule, frozen=True, kw_only=True):
 
 
 class Guided(Course, frozen=True):
-    """The course of a leaf's question that an ultrapeer is to guide."""
+    """The forwarding rule of a leaf's query that asks for dynamic querying."""
 
-    want: Annotated[int, Meta(ge=1, le=0xFFFF)]  # files that are enough
+    want: Annotated[int, Meta(ge=1, le=0xFFFF)]  # number of results wanted
     # See `Dynamic`
     probes: Annotated[int, Meta(ge=1, le=64)]
     wait_s: Wait
 
     def relay(self, router: Router, link: Link, query: Query, is_news: bool) -> None:
-        """Guide it, if it comes from a leaf; others have no claim to that."""
+        """Start a dynamic query, but only for a new query from a leaf."""
         if is_news and link.role == LEAF and isinstance(router, UltrapeerRouter):
             Guide(router, travelled(router.courses.bare(query)), self, link).begin()
 
 
 FOR_GUESTS = Guided(want=50, probes=2, wait_s=0.5)
-"""For leaves that do not say what they want: real ultrapeers look for 50 files too, a
-third of what they want for themselves, since a leaf asks three of them."""
+"""Defaults for third-party leaves. Real ultrapeers also aim for 50 results, a third of
+their own target, since a leaf queries three of them."""
 
 
 class Guide:
-    """One question that an ultrapeer guides, for itself or for a leaf."""
+    """One dynamic query that an ultrapeer runs, for itself or for a leaf."""
 
     def __init__(
         self,
@@ -98,11 +98,11 @@ class Guide:
     ) -> None:
         self.router, self.query, self.guided, self.leaf = router, query, guided, leaf
         self.hits = 0
-        self.asked = 1.0  # ultrapeers, as far as can be known; we are the first
+        self.asked = 1.0  # estimated ultrapeers reached, including this one
         self._left: list[Link] = []
 
     def begin(self) -> None:
-        """Probe some, those first whose tables have the words."""
+        """Send the probe query to a few neighbors whose QRP tables match."""
         router = self.router
         router.guides.put(self.query.guid, self)
         ultrapeers = [link for link in router.links() if link.role != LEAF]
@@ -140,7 +140,7 @@ class Guide:
 
 
 def reach(degree: int, ttl: int) -> int:
-    """Return how many ultrapeers one link leads to, if no two ways meet.
+    """Return the number of ultrapeers reached through one link, assuming no overlap.
 
     Examples
     --------
@@ -150,31 +150,31 @@ def reach(degree: int, ttl: int) -> int:
     return sum((degree - 1) ** step for step in range(ttl))
 
 
-# The router of ultrapeers and leaves: who is spared a question.
+# Query routing for ultrapeers and leaves: which peers a query skips.
 #
-# Leaves pass nothing on. An ultrapeer asks those of its leaves whose table has the
-# words, and passes the question on to other ultrapeers as its course says; before the
-# last hop it looks into their tables as well. So a question about rare words meets few.
+# Leaves forward nothing. An ultrapeer sends a query to the leaves whose QRP table
+# matches, and forwards it to other ultrapeers by the query's `Course`; on the last hop
+# it checks their tables too. So a query for rare words reaches few nodes.
 
 MAX_GUIDES = 256
 """Maximum concurrent dynamic queries of an ultrapeer; the oldest is evicted."""
 
 
 class UltrapeerRouter(Router):
-    """The way of questions; `election`, `tables` and `guides` are set by the node."""
+    """The two-tier query router; the node sets `election`, `tables` and `guides`."""
 
     election: Election
     tables: QueryTables
     guides: Recent[bytes, Guide]
 
     def make(self, search: Search, ttl: int, course: Course | None = None) -> Query:
-        """Return a new question of ours, which our leaves are asked at once."""
+        """Create a query of ours, and send it to our matching leaves at once."""
         query = super().make(search, ttl, course)
         self._ask_leaves(query, None)
         return query
 
     def onward(self, query: Query, came_by: Link | None = None) -> list[Link]:
-        """Return the ultrapeers that a question may go to; none for a leaf's peers."""
+        """Return the ultrapeers to send a query to; a leaf forwards to none."""
         if self.election.is_leaf and came_by is not None:
             return []
         others = super().onward(query, came_by)
@@ -185,7 +185,7 @@ class UltrapeerRouter(Router):
         return self.likely(ultrapeers, query)
 
     def likely(self, links: Iterable[Link], query: Query) -> list[Link]:
-        """Return those of `links` whose table has the words of a question."""
+        """Return the `links` whose QRP table matches the words of a query."""
         wanted = words(query.text)
         return [link for link in links if self.tables.may_have(link, wanted)]
 
@@ -196,7 +196,7 @@ class UltrapeerRouter(Router):
             self._ask_leaves(query, link)
 
     def course_of(self, link: Link, query: Query) -> Course:
-        """Return what a question says; for a leaf that knows no courses we guide it."""
+        """Return a query's forwarding rule; third-party leaves get dynamic queries."""
         course = super().course_of(link, query)
         is_guest = self.election.is_ultrapeer and link.role == LEAF and not link.is_kin
         return FOR_GUESTS if is_guest and course == self.courses.plain else course

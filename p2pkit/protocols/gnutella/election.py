@@ -18,11 +18,11 @@ from p2pkit.protocols.gnutella.links import Link, Links
 ULTRAPEER, LEAF, BOOTSTRAP = "ultrapeer", "leaf", "bootstrap"
 
 MAX_NAMED = 200
-"""Ultrapeers that a bootstrap node remembers."""
+"""Maximum ultrapeers that a bootstrap node remembers."""
 
 
 class Election:
-    """The role of one servent, and what it thinks of the roles of others."""
+    """The role of one servent, and the rules for changing it."""
 
     def __init__(
         self, ctx: BothContext, config: SupernodesConfig, links: Links
@@ -31,23 +31,23 @@ class Election:
         self.mode: Role = config.role
         self.since_s = ctx.now()
         self.role = LEAF
-        self.named: Recent[Address, None] = Recent(MAX_NAMED)  # who offered to serve
-        self.turned_away = 0  # leaves, for want of a place, since the last upkeep
+        self.named: Recent[Address, None] = Recent(MAX_NAMED)  # known ultrapeers
+        self.turned_away = 0  # leaves refused since the last maintenance round
         self.begin()
 
     @property
     def is_ultrapeer(self) -> bool:
-        """Whether this servent is an ultrapeer, or would be one."""
+        """Whether this servent is an ultrapeer or is offering to be one."""
         return self.role == ULTRAPEER
 
     @property
     def is_leaf(self) -> bool:
-        """Whether this servent is a leaf, or would be one."""
+        """Whether this servent is a leaf or is connecting as one."""
         return self.role == LEAF
 
     @property
     def is_able(self) -> bool:
-        """Whether this servent may be an ultrapeer."""
+        """Whether this servent is ultrapeer-capable."""
         if self.mode != "auto":
             return self.mode == ULTRAPEER
         is_fast = self.config.speed_kbit >= self.config.min_speed_kbit
@@ -55,25 +55,25 @@ class Election:
 
     @property
     def is_needed(self) -> bool:
-        """Whether this ultrapeer wants others beside it."""
+        """Whether this ultrapeer asks for more ultrapeers (X-Ultrapeer-Needed)."""
         taken = self.config.needed_at * self.config.max_leaves
         few = self.count(ULTRAPEER) < self.config.degree
         return few or self.count(LEAF) >= taken
 
     def begin(self) -> None:
-        """Take the role to begin with: able servents offer to be ultrapeers."""
+        """Set the initial role: capable servents offer to be ultrapeers."""
         if self.mode == "auto":
             self.role = ULTRAPEER if self.is_able else LEAF
         else:
             self.role = self.mode
 
     def found(self) -> None:
-        """Be the first servent of a network, which is an ultrapeer."""
+        """Become an ultrapeer, as the first servent of a new network."""
         if self.mode == "auto":
             self.take(ULTRAPEER, "nobody else is here")
 
     def count(self, role: str, but: Link | None = None) -> int:
-        """Return how many open links to peers of a role there are, `but` left out."""
+        """Return the number of open links to peers with a role, excluding `but`."""
         links = self.links.open()
         return sum(link.role == role for link in links if link is not but)
 
@@ -92,17 +92,17 @@ class Election:
             self.ctx.emit(RoleChanged(role, reason))
 
     def promote(self, reason: str) -> bool:
-        """Become an ultrapeer, if able; return whether it is one only now."""
+        """Become an ultrapeer if capable; return whether the role changed."""
         if self.role != LEAF or not self.is_able:
             return False
         self.take(ULTRAPEER, reason)
         return True
 
     def hear_need(self, link: Link) -> None:
-        """Become a leaf of an ultrapeer that needs no other beside it.
+        """Become a leaf if the peer reports that no more ultrapeers are needed.
 
-        Who has leaves keeps them, and who was told to be an ultrapeer stays one. Links
-        of the time before end, for their peers take us for an ultrapeer.
+        An ultrapeer with leaves or with a fixed role does not step down. Existing links
+        are closed, because those peers still regard us as an ultrapeer.
         """
         answer = link.greeting.header("x-ultrapeer-needed").lower()
         is_free = self.mode == "auto" and self.is_ultrapeer and not self.count(LEAF)
@@ -113,6 +113,6 @@ class Election:
 
 
 def role_said(link: Link) -> str:
-    """Return the role that a peer has claimed; ``stream`` if it knows of none."""
+    """Return the role in a peer's handshake; ``stream`` if it declares none."""
     said = link.greeting.header("x-ultrapeer").lower()
     return {"true": ULTRAPEER, "false": LEAF}.get(said, "stream")

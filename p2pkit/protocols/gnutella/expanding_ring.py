@@ -1,7 +1,8 @@
-"""Expanding ring: flood a little, and further only if nothing was found.
+"""Expanding ring: flood with a small TTL, and increase it only if nothing is found.
 
-What it shows: what is common is found near by, and then a flood to the horizon is a
-waste. What is rare costs more than one flood: each ring asks those inside it again.
+What it shows: popular files are found nearby, so a full flood would be wasteful. Rare
+files cost more than one flood, because each ring queries the inner nodes again.
+
 Source: C. Lv et al., "Search and Replication in Unstructured Peer-to-Peer Networks",
 ICS 2002, section 4.2. Read first: ``flooding.py``. Read next: ``random_walk.py``.
 """
@@ -24,9 +25,9 @@ Ttl = Annotated[int, Meta(ge=1, le=255)]
 class ExpandingRing(Rule, frozen=True, kw_only=True):
     """Expanding ring search: flood with growing TTLs until enough is found."""
 
-    # One for each flood; those beyond the servent's `max_ttl` are cut to it
+    # The TTL of each flood, capped at the servent's `max_ttl`
     ttls: Annotated[tuple[Ttl, ...], Meta(min_length=1, max_length=32)] = (1, 3, 5, 7)
-    # Seconds between two floods: what an answer may take
+    # Seconds to wait for hits before the next flood
     ring_s: Annotated[float, Meta(gt=0)] = 1.0
 
     def begin(self, router: Router, search: Search) -> None:

@@ -1,10 +1,11 @@
-"""Files: how one servent fetches a file of another, part by part, over HTTP.
+"""File transfer: a servent downloads a file from another over HTTP, in parts.
 
-A file is asked for by the number it has at its servent, ``GET /get/7/name``, or by its
-content, ``GET /uri-res/N2R?urn:sha1:...``; a ``Range`` asks for some of its bytes. Who
-is behind a firewall opens links and takes none, so its files cannot be fetched
-directly: a `Push` finds it the way its hit came, and it opens a stream itself, which
-begins with ``GIV``. Of HTTP there is what servents use, no more.
+A file is requested by its index at the servent, ``GET /get/7/name``, or by its hash,
+``GET /uri-res/N2R?urn:sha1:...``; a ``Range`` header selects part of it. A firewalled
+servent accepts no connections, so the downloader sends a `Push` along the path of the
+hit, and the servent connects back, starting with ``GIV``. Only the subset of HTTP that
+servents use is implemented.
+
 Source: RFC-Gnutella 0.6, sections 2.2.8 and 4; RFC 2616, sections 10 and 14.35.
 """
 
@@ -47,11 +48,11 @@ from p2pkit.protocols.gnutella.wire import Http, Text
 from p2pkit.protocols.http import read_range
 
 PART_BYTES = 256 * 1024
-"""Asked for at a time; an answer may have four times as much."""
+"""Bytes per range request; a response may be up to four times as large."""
 
 
 class Download(Operation[bytes]):
-    """One file, or a range of it, on its way here."""
+    """The download of a file or of a byte range."""
 
     def __init__(
         self, began_s: float, number: int, hit: Hit, start: int, end: int
@@ -70,7 +71,7 @@ class Download(Operation[bytes]):
             self.fail(error)
 
     def lose(self, why: str) -> None:
-        """End because whoever has the file is gone."""
+        """Fail the download because its source is unreachable."""
         where = format_address(self.hit.address)
         self.settle(PeerUnreachable(f"{where}, which has {self.hit.name!r}, {why}"))
 
@@ -79,7 +80,7 @@ class Download(Operation[bytes]):
             self.timer.cancel()
 
     def is_offered(self, line: str) -> bool:
-        """Whether a servent that calls us, saying `line`, is the one that has it."""
+        """Return whether a ``GIV`` line comes from the servent that has this file."""
         return f":{self.hit.servent.hex()}/" in line.lower()
 
     def request(self) -> Http:
@@ -91,9 +92,9 @@ class Download(Operation[bytes]):
         return Http(line, (*headers, ("range", f"bytes={first}-{last}")))
 
     def hear(self, text: Text) -> bool:
-        """Take one part; return whether that was the last.
+        """Append the part in a response; return whether the download is complete.
 
-        Raises `P2PError` if it is not what was asked for.
+        Raises `P2PError` if the response does not match the request.
         """
         status = read_status(text)
         if status not in (200, 206):
@@ -116,8 +117,7 @@ class Download(Operation[bytes]):
 class Downloads:
     """The downloads of one servent.
 
-    `push` asks a hit's servent to open a stream to us, and returns whether there is a
-    way to it.
+    `push` asks a hit's servent to connect to us, and returns whether a route exists.
     """
 
     def __init__(
@@ -128,15 +128,15 @@ class Downloads:
         push: Callable[[Hit], bool],
     ) -> None:
         self.ctx, self.config, self.streams, self.push = ctx, config, streams, push
-        # By stream, those that use it one after the other; by None, those that wait
-        # for a servent to open one.
+        # The queue of downloads on each stream; under None, those that wait for a
+        # servent to connect after a Push.
         self._waiting: dict[Address | None, list[Download]] = {None: []}
-        # The other end waits for us for twice as long.
+        # The uploader's idle timeout is twice as long.
         self.kept = KeptStreams(ctx, config.http_s / 2, self._leave)
         self._begun = 0
 
     def fetch(self, hit: Hit, start: int, end: int | None) -> Download:
-        """Fetch a file, or its bytes from `start` to before `end`."""
+        """Fetch a file, or its byte range ``[start, end)``."""
         stop = hit.size_bytes if end is None else min(end, hit.size_bytes)
         if not 0 <= start <= stop:
             reason = f"a file of {hit.size_bytes} bytes has none from {start} to {end}"
@@ -158,7 +158,7 @@ class Downloads:
         return one
 
     def on_giv(self, stream: Address, text: Text) -> bool:
-        """Take a stream that a servent has opened for us; return whether we asked."""
+        """Adopt a stream opened with ``GIV``; return whether we had requested it."""
         waiting = self._waiting[None]
         asked = [one for one in waiting if one.is_offered(text.line)]
         if asked:
@@ -173,7 +173,7 @@ class Downloads:
         self._go_on(stream)
 
     def on_close(self, stream: Address) -> None:
-        """Ask for a push, if there was no stream yet; else give up."""
+        """Send a Push if the stream never opened; otherwise fail its downloads."""
         self.kept.forget(stream)
         for one in self._waiting.pop(stream, []):
             if one.timer is None and not one.is_pushed:
@@ -196,14 +196,14 @@ class Downloads:
         self._go_on(stream)
 
     def stop(self) -> None:
-        """Give everything up without telling the askers."""
+        """Drop all downloads without notifying their callers."""
         for one in itertools.chain(*self._waiting.values()):
             one.cancel()
         self.kept.stop()
         self._waiting = {None: []}
 
     def _go_on(self, stream: Address) -> None:
-        """Ask for what is next on a stream; keep it a while if nothing is."""
+        """Send the next request on a stream, or keep it open as idle."""
         waiting = self._waiting[stream]
         if waiting:
             self._await(waiting[0], stream)
@@ -220,7 +220,7 @@ class Downloads:
         self._await(one, None)
 
     def _await(self, one: Download, stream: Address | None) -> None:
-        """End a download unless it gets on in time."""
+        """Restart the timeout that fails a stalled download."""
         one.cancel()
         wait_s = self.config.http_s
         one.timer = self.ctx.after(wait_s, lambda: self._on_late(one, stream))
@@ -237,17 +237,16 @@ class Downloads:
 
 
 class KeptStreams:
-    """The streams to servents that we fetch from, and which of them are idle.
+    """A pool of persistent connections to the servents that we download from.
 
-    `ctx`: the node's driver. `idle_s`: how long one is kept. `leave`: closes a stream
-    that was idle for so long.
+    `ctx` is the node's driver. `leave` closes a stream after `idle_s` idle seconds.
     """
 
     def __init__(
         self, ctx: BothContext, idle_s: float, leave: Callable[[Address], None]
     ) -> None:
         self.ctx, self.idle_s, self.leave = ctx, idle_s, leave
-        self._to: dict[Address, Address] = {}  # by where the servent listens
+        self._to: dict[Address, Address] = {}  # streams by listening address
         self._idle: dict[Address, Timer] = {}
 
     def add(self, servent: Address, stream: Address) -> None:
@@ -260,7 +259,7 @@ class KeptStreams:
         self._idle[stream] = self.ctx.after(self.idle_s, lambda: self.leave(stream))
 
     def wake(self, stream: Address) -> bool:
-        """Have a stream idle no more; return whether it was."""
+        """Cancel a stream's idle timer; return whether it was idle."""
         timer = self._idle.pop(stream, None)
         if timer is not None:
             timer.cancel()
@@ -275,19 +274,19 @@ class KeptStreams:
             self.wake(stream)
 
 
-# Uploads: files are given to whoever asks, a few at a time.
+# Uploads: files are served to any peer, a few at a time.
 
 
 class Uploaded(Event, frozen=True):
     """A part of a file has been sent."""
 
-    to: Address  # who asked: the far end of the stream
+    to: Address  # the remote address of the stream
     name: str  # the file's name
-    sent_bytes: int  # how much of it
+    sent_bytes: int  # the size of this part
 
 
 class Uploads:
-    """The streams by which others ask for our files."""
+    """The HTTP server side: the streams on which peers request our files."""
 
     def __init__(
         self,
@@ -301,20 +300,20 @@ class Uploads:
         self._timers: dict[Address, Timer] = {}
 
     def take(self, stream: Address) -> None:
-        """Have a stream on which files will be asked for."""
+        """Take ownership of a stream on which files will be requested."""
         self.streams.give(stream, self)
         self._wait(stream)
 
     def on_open(self, stream: Address, ours: bool) -> None:
-        """Never called: streams come here when they have asked for something."""
+        """Do nothing; streams are already open when they are handed to us."""
 
     def on_close(self, stream: Address) -> None:
         self._timers.pop(stream).cancel()
 
     def on_text(self, stream: Address, text: Text) -> None:
-        """Answer a request.
+        """Respond to an HTTP request.
 
-        Raises `RemoteProtocolError` if it is none; the stream is closed.
+        Raises `RemoteProtocolError` and closes the stream if it is malformed.
         """
         try:
             request = read_request(text)
@@ -362,7 +361,7 @@ class Uploads:
         return shared if shared is not None and shared.name == request.name else None
 
     def _wait(self, stream: Address) -> None:
-        """Close the stream unless something is asked for in time."""
+        """Restart the timer that closes the stream if no request arrives."""
         timer = self._timers.pop(stream, None)
         if timer is not None:
             timer.cancel()
@@ -376,16 +375,16 @@ class Uploads:
         self.streams.close(stream)
 
 
-# Pushes: a servent that cannot be called is asked to call.
+# Push: a firewalled servent is asked to connect to the downloader.
 
 MAX_CALLS = 8
-"""Streams that others may have us open at a time: they name the address."""
+"""Maximum concurrent connections for Pushes, whose senders choose the address."""
 
 
 class Pushes:
-    """Sends pushes, passes them on, and answers those for us.
+    """Sends and forwards Push messages, and handles those addressed to us.
 
-    `ctx`, `streams`, `links`, `router`, `uploads`: the servent's parts.
+    `ctx`, `streams`, `links`, `router` and `uploads` are the servent's components.
     """
 
     def __init__(
@@ -399,10 +398,10 @@ class Pushes:
         self.ctx, self.streams, self.links = ctx, streams, links
         self.router, self.uploads = router, uploads
         self.servent = servent_guid(ctx.me.address)
-        self._calls: dict[Address, str] = {}  # whom we call, and our first line
+        self._calls: dict[Address, str] = {}  # the GIV line for each pending dial
 
     def push(self, hit: Hit) -> bool:
-        """Ask a hit's servent to call us; return whether there is a way to it."""
+        """Ask a hit's servent to connect to us; return whether a route exists."""
         direct = (one.stream for one in self.links.to(hit.address) if one.is_open)
         way = next(direct, self.router.servents.get(hit.servent))
         if way is None or way not in self.links.by_stream:
@@ -415,10 +414,9 @@ class Pushes:
         return True
 
     def on_push(self, link: Link, push: Push) -> None:
-        """Call whoever wants a file of ours, or pass the push on.
+        """Connect to the downloader if the Push is for us; otherwise forward it.
 
-        Raises `RemoteProtocolError` if it is for nobody we know, or we call too many
-        already.
+        Raises `RemoteProtocolError` if there is no route or too many dials are pending.
         """
         if push.servent == self.servent:
             self._call(push)
@@ -437,7 +435,7 @@ class Pushes:
         self._calls.pop(stream, None)
 
     def on_text(self, stream: Address, text: Text) -> None:
-        """Never called: a stream that is open belongs to the uploads."""
+        """Do nothing; an open stream is handed to the uploads."""
 
     def _call(self, push: Push) -> None:
         shared = self.uploads.library.files.get(push.index)
@@ -449,7 +447,7 @@ class Pushes:
             self._calls[push.address] = line
 
 
-# HTTP: requests, ranges and answers.
+# HTTP: requests, ranges and responses.
 
 _LINE = re.compile(r"(GET|HEAD) (\S.*) HTTP/1\.([01])")
 _GET = re.compile(r"/get/(\d{1,9})/(.+)")
@@ -466,20 +464,20 @@ REASONS = {
 
 
 class Request(NamedTuple):
-    """What is asked for: a file by number and name, or by its SHA-1."""
+    """A parsed request for a file, by index and name or by SHA-1."""
 
-    wants_body: bool  # whether it is a GET, no HEAD
-    # The file's, or 0 and nothing
+    wants_body: bool  # True for GET, False for HEAD
+    # The file's index and name, or 0 and ""
     number: int
     name: str
-    sha1: bytes  # its content's, or nothing
-    stays: bool  # whether the stream is to be used for more
+    sha1: bytes  # the content hash, or empty
+    stays: bool  # whether the connection is persistent
 
 
 def read_request(text: Text) -> Request:
-    """Return what a block of text asks for.
+    """Parse an HTTP request for a file.
 
-    Raises `RemoteProtocolError` if it is no request that servents make.
+    Raises `RemoteProtocolError` unless it is a GET or HEAD request.
     """
     line = _LINE.fullmatch(text.line)
     if line is None:
@@ -499,9 +497,9 @@ def read_request(text: Text) -> Request:
 
 
 def read_status(text: Text) -> int:
-    """Return the number of an answer.
+    """Return the status code of an HTTP response.
 
-    Raises `RemoteProtocolError` if it is none.
+    Raises `RemoteProtocolError` if the status line is malformed.
     """
     found = _STATUS.match(text.line)
     if found is None:
@@ -510,7 +508,7 @@ def read_status(text: Text) -> int:
 
 
 def path_of(number: int, name: str) -> str:
-    """Return what a file is asked for by.
+    """Return the URL path that requests a file.
 
     Examples
     --------
@@ -521,7 +519,7 @@ def path_of(number: int, name: str) -> str:
 
 
 def answer(status: int, *headers: tuple[str, str], body: bytes = b"") -> Http:
-    """Return an answer, with the length of its body unless it says another."""
+    """Build an HTTP response, adding Content-Length unless `headers` has it."""
     if all(name != "content-length" for name, _ in headers):
         headers = (*headers, ("content-length", str(len(body))))
     line = f"HTTP/1.1 {status} {REASONS[status]}"

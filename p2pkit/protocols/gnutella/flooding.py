@@ -1,9 +1,10 @@
-"""Flooding: ask every neighbor, who ask every neighbor of theirs.
+"""Flooding: send a query to all neighbors, which forward it to all of theirs.
 
-What it shows: the simplest search there is, its exact price, and its horizon. In a
-connected overlay of n servents and E links, a question that reaches all of them costs
-2E - n + 1 messages: each servent but the first passes it to all neighbors but one.
-With a coin at every link fewer messages are wasted, and some servents are missed.
+What it shows: the simplest search, its exact cost, and its horizon. In a connected
+overlay of n servents and E links, a query that reaches all of them costs 2E - n + 1
+messages: each servent but the first forwards it to all neighbors but one. Probabilistic
+flooding sends fewer duplicates, but misses some servents.
+
 Source: RFC-Gnutella 0.6, section 2.2.7.1; C. Lv et al., "Search and Replication in
 Unstructured Peer-to-Peer Networks", ICS 2002, section 4.
 Read first: ``router.py``, ``rules.py``. Read next: ``expanding_ring.py``.
@@ -27,7 +28,7 @@ Probability = Annotated[float, Meta(ge=0.0, le=1.0)]
 
 
 class Everybody(Course, frozen=True):
-    """The course of a question that carries none: to all neighbors, by TTL."""
+    """The default forwarding rule: to all neighbors, until the TTL expires."""
 
     def relay(self, router: Router, link: Link, query: Query, is_news: bool) -> None:
         """Forward a new query, if its TTL allows, to all neighbors but the sender."""
@@ -36,12 +37,12 @@ class Everybody(Course, frozen=True):
 
 
 class Coin(Course, frozen=True):
-    """Probabilistic flooding: to each neighbor with the same probability, by TTL."""
+    """Probabilistic flooding: forward to each neighbor with a fixed probability."""
 
     probability: Probability  # of crossing a link
 
     def relay(self, router: Router, link: Link, query: Query, is_news: bool) -> None:
-        """Toss a coin for each neighbor, when the question is news."""
+        """Forward a new query to a random subset of the neighbors."""
         if is_news and query.ttl > 1:
             rng = router.ctx.rng
             onward = router.onward(query, link)
@@ -52,7 +53,7 @@ class Coin(Course, frozen=True):
 class Flood(Rule, OddsAliases, frozen=True, kw_only=True):
     """Flooding: forward a query to all neighbors."""
 
-    # How far the question goes; 0 stands for the servent's setting
+    # The query's TTL; 0 uses the servent's setting
     ttl: Annotated[int, Meta(ge=0, le=255)] = 0
     # Probability of forwarding to each neighbor; the origin sends to all
     probability: Probability = 1.0

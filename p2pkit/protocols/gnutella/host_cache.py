@@ -17,10 +17,10 @@ from p2pkit.core import Address, Recent, Rng, format_address
 
 MAX_HOSTS = 200
 MAX_TRY = 10
-"""Addresses in an ``X-Try`` header."""
+"""Maximum addresses in an ``X-Try`` header."""
 
 DEFAULT_PORT = 6346
-"""Where a servent listens that is named without a port."""
+"""The port assumed for an address that is given without one."""
 
 
 class HostCache:
@@ -48,13 +48,13 @@ class HostCache:
         self._heard.put(address, None)
 
     def confirm(self, address: Address) -> None:
-        """Note that a servent is there: it has been linked to us."""
+        """Mark an address as confirmed, because we had a link to it."""
         self.add(address)
         self._confirmed.pop(address, None)
         self._confirmed.put(address, None)
 
     def forget(self, address: Address) -> bool:
-        """Remove an address; return whether it was there."""
+        """Remove an address; return whether it was cached."""
         self._confirmed.pop(address, None)
         return self._heard.pop(address, self) is None
 
@@ -64,7 +64,7 @@ class HostCache:
         return rng.sample(able, min(count, len(able)))
 
     def newest(self, count: int = MAX_TRY) -> list[Address]:
-        """Return the addresses confirmed last, for others to try."""
+        """Return the most recently confirmed addresses, for an ``X-Try`` header."""
         return list(self._confirmed)[: -count - 1 : -1]
 
     def known(self) -> list[Address]:
@@ -76,7 +76,7 @@ class HostCache:
 
 
 def is_possible(address: Address) -> bool:
-    """Whether a servent can listen there: a host of its own, and a port.
+    """Return whether an address is a unicast IPv4 host with a valid port.
 
     Examples
     --------
@@ -92,7 +92,7 @@ def write_hosts(addresses: Iterable[Address]) -> str:
 
 
 def read_hosts(text: str, most: int = MAX_TRY) -> list[Address]:
-    """Return the addresses of a header; what cannot be read is left out.
+    """Parse the addresses in a header, skipping malformed ones.
 
     Examples
     --------
@@ -103,7 +103,7 @@ def read_hosts(text: str, most: int = MAX_TRY) -> list[Address]:
     return [one for one in map(read_host, parts) if one is not None]
 
 
-@lru_cache(1 << 14)  # peers name the same few again and again
+@lru_cache(1 << 14)  # peers report the same few addresses repeatedly
 def read_host(text: str) -> Address | None:
     """Return an address written as ``HOST:PORT`` or ``HOST``, or None."""
     host, colon, port = text.strip().partition(" ")[0].partition(":")
