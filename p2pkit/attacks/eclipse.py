@@ -32,7 +32,7 @@ class EclipseConfig(SybilConfig, frozen=True, kw_only=True):
     Parameters
     ----------
     all_keys : bool
-        Whether it lies about every key; else about `target` alone.
+        Whether it lies about every key; otherwise only about `target`.
     """
 
     all_keys: bool = False
@@ -65,7 +65,7 @@ class Eclipse(Sybil):
 
 
 def key_in(query: Answerable) -> int | None:
-    """Return the key that a query is about; None if it is about none."""
+    """Return the key that a query targets; None if it has none."""
     match query:
         case m.FindNode() | m.Get() | m.SampleInfohashes():
             return query.target

@@ -21,7 +21,7 @@ from p2pkit.protocols.kademlia.responder import Answerable
 POISON = b"poison"
 
 FALSE_PEERS = 50
-"""As many as a response has room for."""
+"""The number of false peers: as many as fit in one response."""
 
 
 def tampered(item: m.Item) -> m.Item:

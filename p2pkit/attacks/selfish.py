@@ -1,9 +1,9 @@
-"""Selfish mining: keep blocks back, and show them when they undo the most honest work.
+"""Selfish mining: withhold blocks, and publish them to orphan the most honest work.
 
-What it shows: every block is valid, yet a pool of more than a third earns more than its
-share. One that wins ties, by being well linked, needs less.
+What it shows: every block is valid, yet a pool with over a third of the hash rate earns
+more than its share. A well-connected pool, which wins ties, needs less.
 Source: I. Eyal, E. G. Sirer, "Majority is not Enough", 2014, algorithm 1. Its defense,
-to choose at random in a tie, holds gamma at one half.
+breaking ties at random, fixes gamma at one half.
 """
 
 from __future__ import annotations
@@ -16,19 +16,19 @@ from p2pkit.protocols.bitcoin.relay import Relay
 
 
 class Withholding:
-    """The strategy, in heights: after each block it says up to where to publish."""
+    """The withholding strategy: after each block, returns the height to publish."""
 
     def __init__(self) -> None:
         self.public, self.is_tied = 0, False
 
     def on_own(self, own: int) -> int:
-        """Keep a block of ours back, unless it decides a tie."""
+        """Withhold a block that we mined, unless it decides a tie."""
         if self.is_tied:
             self.public, self.is_tied = own, False
         return self.public
 
     def on_theirs(self, own: int, theirs: int) -> int:
-        """Match their block; if our lead has shrunk to one, win with all we have."""
+        """Match an honest block; if our lead has shrunk to one, publish everything."""
         if theirs > self.public:
             self.is_tied = own == theirs
             self.public = own if own == theirs + 1 else theirs
@@ -36,14 +36,14 @@ class Withholding:
 
 
 class SelfishRelay(Relay):
-    """Offers blocks when the strategy says so."""
+    """A relay that announces blocks only when the strategy publishes them."""
 
     def __init__(self, node: Bitcoin) -> None:
         super().__init__(node)
         self.strategy = Withholding()
 
     def accept(self, block: Block, sender: Address | None = None) -> list[Block]:
-        """Take a block in, and publish what is due."""
+        """Accept a block, and announce the blocks that the strategy releases."""
         chain, shown, own = self.chain, self.strategy.public, self.chain.tip.height
         joined = super().accept(block, sender)
         height = chain.entries[block.header.hash].height
@@ -58,7 +58,7 @@ class SelfishRelay(Relay):
         return joined
 
     def announce(self, blocks: list[Block], but: Peer | None = None) -> None:
-        """Keep silent where an honest node would tell."""
+        """Suppress the announcement that an honest node would make."""
 
 
 class SelfishMiner(Bitcoin):
@@ -68,5 +68,5 @@ class SelfishMiner(Bitcoin):
     relay_class = SelfishRelay
 
     def __init__(self, ctx: DatedContext, config: BitcoinConfig | None = None) -> None:
-        # Headers first would not fetch the honest blocks while their branch is weaker.
+        # Headers-first sync would skip the honest blocks while their branch is weaker.
         super().__init__(ctx, BitcoinConfig.of(config, sync="blocks"))

@@ -1,14 +1,14 @@
-"""Spoofing: messages in somebody else's name, and what they can and cannot do.
+"""Spoofing: messages with a false source address, and the limits of that attack.
 
-What it shows: the source of a datagram is whatever its sender wrote there. So nothing
-may be believed because of where it seems to come from; but whoever forges a source
-never sees the answer, and that is enough to tell the forger from the real one. Storing
-wants a token that was sent to the address; entering a table wants an answer to a ping.
-Without them a forger announces a victim as the peer of every popular torrent, and the
-clients that believe it knock at the victim's door by the thousand.
-These are decisions alone: what to say, in whose name, to whom. `Cluster.forge` sends
-it, between nodes of its own cluster alone; for an answer goes where the source says.
-Source: BEP 5 on tokens; "Kademlia", IPTPS 2002, section 2.3 on who enters a table.
+What it shows: a datagram's sender can write any source address, so the source proves
+nothing. But a spoofer never sees the reply, which distinguishes it from the address's
+owner. Storing requires a token that was sent to the address, and entering a routing
+table requires a reply to a ping. Without these checks, a spoofer could announce a
+victim as a peer of every popular torrent, and thousands of clients would connect to it.
+
+This module only builds the messages. `Cluster.forge` sends them, and only between nodes
+of its own cluster, because the reply goes to the spoofed source.
+Source: BEP 5 on tokens; "Kademlia", IPTPS 2002, section 2.3 on routing table admission.
 Defense: ``kademlia/responder.py`` (tokens), ``kademlia/peers.py``.
 """
 
@@ -34,11 +34,11 @@ class Forged(msgspec.Struct, frozen=True):
     Parameters
     ----------
     source : Address
-        In whose name: a node of the cluster, who gets the answer.
+        The spoofed source: a node of the cluster, which receives the reply.
     to : Address
-        Who is to believe it.
+        The destination.
     message : Message
-        What is said.
+        The message to send.
     """
 
     source: Address
@@ -52,13 +52,13 @@ def announcement(victim: Contact, to: Address, infohash: int, token: bytes) -> F
     Parameters
     ----------
     victim : Contact
-        In whose name.
+        The node to impersonate.
     to : Address
-        The node that is to keep it.
+        The node that should store the announcement.
     infohash : int
-        The torrent, of 160 bits.
+        The torrent's 160-bit infohash.
     token : bytes
-        A guess, or one that the forger was given at its own address.
+        A guessed token, or one that the attacker obtained for its own address.
     """
     port = victim.address[1]
     said = m.AnnouncePeer(TID, victim.id, False, infohash, port, token)
@@ -75,24 +75,23 @@ def strangers(sources: Iterable[Address], to: Address, rng: Rng) -> Iterator[For
         yield Forged(source, to, m.Ping(TID, made_up, False))
 
 
-# Reflection: what a query costs its sender, and what its answer costs the victim.
+# Reflection: the cost of a query to its sender, and of the reply to the victim.
 #
-# What it shows: an answer longer than its query is a lever. A forger who can send a
-# million bits a second has a node throw factor times as many at whoever it names, and a
-# thousand nodes a thousand times that, each doing nothing but its duty. The factor is
-# what the victim gets, over what the forger sent; with 28 bytes of IP and UDP header on
-# each datagram, for those go over the wire too.
-# Here nothing is forged: the prober is its own victim, and its counters are the
-# measure. Source: C. Rossow, "Amplification Hell", NDSS 2014; F. Adamsky et al., "P2P
-# File- Sharing in Hell", WOOT 2015, for the protocols of BitTorrent. Defense:
-# ``kademlia/restraint.py``.
+# What it shows: a reply that is larger than its query amplifies an attack. Spoofed
+# queries make correctly behaving nodes send a multiple of the attacker's bandwidth to
+# the victim, and a thousand nodes can be used at once. The amplification factor is the
+# bytes that the victim receives divided by those that the attacker sent, counting 28
+# bytes of IP and UDP headers per datagram. Nothing is spoofed here: the prober receives
+# the replies itself, and its counters give the factor. Source: C. Rossow,
+# "Amplification Hell", NDSS 2014; F. Adamsky et al., "P2P File-Sharing in Hell", WOOT
+# 2015, for the BitTorrent protocols. Defense: ``kademlia/restraint.py``.
 
 HEADER_BYTES = 28
 """An IPv4 header without options, and a UDP header."""
 
 
 class Prober(Protocol):
-    """An attacker that asks in its own name, and does not even answer pings."""
+    """An attacker that sends queries from its real address and never replies."""
 
     is_attacker: ClassVar[bool] = True
     topology = None
@@ -102,10 +101,10 @@ class Prober(Protocol):
         self.ctx.send(to, message)
 
     def receive(self, sender: Address, message: Any) -> None:
-        """Be hit: the driver's counters keep how hard."""
+        """Ignore the message; the driver's counters record its size."""
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
-        """Join nothing."""
+        """Do not join the overlay."""
         return done("bootstrap")
 
     def inspect(self) -> dict[str, Any]:

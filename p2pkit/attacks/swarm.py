@@ -1,8 +1,8 @@
-"""Three peers that harm a swarm: by false content, false claims, and endless requests.
+"""Three attacks on a BitTorrent swarm: pollution, false bitfields, request floods.
 
-What it shows: none of them needs the content, only its magnet link. Hashes expose the
-first, the endgame works around the second, and turns and a bounded queue hold the third
-to one share of a line.
+What it shows: none of them needs the content, only its magnet link. Piece hashes expose
+the first, endgame mode works around the second, and round-robin uploads with a bounded
+queue limit the third to one share of the upload bandwidth.
 Read first: ``getting.py`` and ``giving.py`` of BitTorrent, which have the defenses.
 """
 
@@ -39,7 +39,7 @@ class Polluter(BitTorrent):
         return begun
 
     def _finish_if_complete(self) -> None:
-        """Never finish: an honest seeder would stop calling peers."""
+        """Never finish: a finished seeder would stop connecting to peers."""
 
 
 class FalseSeeder(Polluter):
@@ -52,12 +52,12 @@ class FalseSeeder(Polluter):
 
 
 class RequestFlooder(BitTorrent):
-    """Throws away each block that it gets, and asks for a hundred more."""
+    """Discards each block that it receives, and requests a hundred more."""
 
     is_attacker = True
 
     def attack(self, magnet: str) -> None:
-        """Enter a swarm as a leecher that never completes."""
+        """Join a swarm as a leecher that never completes."""
         self.use(grow=True)
         self.fetch(magnet)
 

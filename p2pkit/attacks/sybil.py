@@ -1,15 +1,16 @@
-"""Sybil: one attacker, many identities, all of them beside the key it is after.
+"""Sybil attack: one attacker runs many identities, all close to a target key.
 
-What it shows: nobody can tell whether two ids are two people. Where an id may be any
-number, an attacker has a thousand for the price of one, and puts them where it likes:
-its ids share `near_bits` leading bits with the key, and a network of n nodes has an
-honest one that shares about log2(n). So all k places nearest to the key are its own.
-Under BEP 42 an id must come from the address: eight places fit each, one in every
-eighth of the id space, and the nearest is taken. That is grinding, and gets three bits.
-These ones behave: they join, answer and store as anybody does. See ``eclipse.py``.
+What it shows: no node can tell whether two ids have the same owner. If ids are free to
+choose, an attacker creates a thousand at no cost and places them anywhere. Its ids
+share `near_bits` leading bits with the key, while the closest of n honest nodes shares
+about log2(n), so the attacker holds all k closest positions. Under BEP 42 an id derives
+from the IP address: each address allows eight prefixes, one in every eighth of the id
+space, and the attacker picks the closest. This id grinding gains three bits. These
+Sybils join, reply and store like honest nodes; those of ``eclipse.py`` lie.
+
 Source: J. Douceur, "The Sybil Attack", IPTPS 2002; L. Wang and J. Kangasharju measured
-some 300,000 of them in the Mainline DHT in 2012.
-Defense: ``kademlia/hardened.py``, by ids made of addresses and one place a /24.
+about 300,000 Sybils in the Mainline DHT in 2012.
+Defense: ``kademlia/hardened.py``: ids derived from addresses, and one contact per /24.
 Read next: ``eclipse.py``.
 """
 
@@ -26,13 +27,13 @@ from p2pkit.protocols.kademlia.distance import ID_BITS
 from p2pkit.protocols.kademlia.hardened import id_prefix
 from p2pkit.protocols.kademlia.upkeep import Upkeep
 
-# A budget: what an attacker may say in a second, for nobody has endless bandwidth.
+# A rate limit for attackers, since none has unlimited bandwidth.
 #
-# An attack without a price proves nothing. Every attacker here is given one: so many
-# identities, each with one address, and so many messages a second for each.
+# An attack with unlimited resources proves nothing, so every attacker has a budget: a
+# number of identities, each with one address and a maximum message rate.
 
 BURST_S = 1.0
-"""Seconds whose messages may be saved up and then sent at once."""
+"""The token bucket's size, in seconds of sending at the full rate."""
 
 
 class Budgeted:
@@ -41,14 +42,14 @@ class Budgeted:
     Parameters
     ----------
     ctx : Context
-        The driver's own.
+        The driver's context, which this one wraps.
     messages_hz : float
-        Messages a second; what is not used within a second is lost.
+        Messages per second; unused allowance accumulates for up to one second.
 
     Attributes
     ----------
     spent, refused : int
-        Messages that went, and those for which nothing was left.
+        The numbers of messages sent, and dropped by the rate limit.
     """
 
     def __init__(self, ctx: Context, messages_hz: float) -> None:
@@ -62,7 +63,7 @@ class Budgeted:
         return self._ctx.now()
 
     def send(self, to: Address, message: Any) -> None:
-        """Send one message, if there is something left to pay it with."""
+        """Send one message, or drop it if the rate limit is exceeded."""
         now = self._ctx.now()
         earned = self.messages_hz * (now - self._seen_s)
         self._left = min(self._left + earned, self.messages_hz * BURST_S)
@@ -75,7 +76,7 @@ class Budgeted:
         self._ctx.send(to, message)
 
     def after(self, delay_s: float, call: Callable[[], None]) -> Timer:
-        """Call `call` once, `delay_s` seconds from now."""
+        """Schedule `call` to run once, `delay_s` seconds from now."""
         return self._ctx.after(delay_s, call)
 
     def emit(self, event: Event) -> None:
@@ -97,7 +98,7 @@ class SybilConfig(KademliaConfig, frozen=True, kw_only=True):
         Leading bits that its ids share with the key; 40 is closer than a random honest
         node is likely to be, among fewer than 10 ** 12 nodes.
     messages_hz : float
-        Messages a second that each identity may send.
+        Messages per second that each identity may send.
     """
 
     target: int = 0
@@ -109,7 +110,7 @@ class Lurking(Upkeep):
     """The maintenance of an attacker that wants to be known only near one key."""
 
     def refresh(self, on_end: Callable[[], None], near: bool = True) -> None:
-        """Look ourselves up again: the nodes around the key then know us."""
+        """Look up our own id again, so that the nodes near the key learn of us."""
         if near:
             self.find(self.node.ctx.me.id, lambda _: on_end())
         else:
@@ -133,7 +134,7 @@ class Sybil(Kademlia):
     def choose_id(
         rng: Rng, address: Address, config: KademliaConfig | None = None
     ) -> int:
-        """Return an id beside the key, or the nearest that may be at `address`."""
+        """Return an id next to the key, or the closest one that BEP 42 allows."""
         plan = config if isinstance(config, SybilConfig) else SybilConfig()
         if plan.bep42:
             return ground_id(address[0], plan.target)
@@ -145,7 +146,7 @@ class Sybil(Kademlia):
         self.fellows = sorted(others, key=lambda one: one.id ^ self.plan.target)
 
     def inspect(self) -> dict[str, Any]:
-        """Return the tables as plain data, the role, and what the attack has cost."""
+        """Return the node's state as plain data, with its role and message counts."""
         cost = {"spent": self.budget.spent, "refused": self.budget.refused}
         return {**super().inspect(), "role": "attacker", **cost}
 
@@ -153,10 +154,10 @@ class Sybil(Kademlia):
 def ground_id(host: str, target: int) -> int:
     """Return the closest of the eight ids that BEP 42 allows for `host`.
 
-    Each has its first 21 bits from the address and 3 bits of its last byte; the rest is
-    free, and taken from the target. The hash is linear, so the eight differ by the same
-    numbers at every address, and by their first three bits: one of them always shares
-    just these with the target, and sometimes more.
+    The address fixes an id's first 21 bits, given 3 bits of its last byte; the other
+    bits are free, and copied from the target. The hash is linear, so the eight prefixes
+    differ by the same values at every address, and all differ in their first three
+    bits: one always shares those three with the target, and sometimes more.
     """
     free_bits = ID_BITS - BEP42_BITS
     rest = target & ((1 << free_bits) - 1)

@@ -1,4 +1,4 @@
-"""Actions: a protocol's scripts and verbs, with parameters that a user can type."""
+"""Actions: a protocol's scripts and methods, with parameters that a user can type."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ class Parameter:
 
 @dataclass(frozen=True)
 class Action:
-    """Something that a user can have a node do."""
+    """An operation that a user can run at a node."""
 
     name: str
     help: str
@@ -110,7 +110,7 @@ class Action:
 
 
 def actions_of(kind: type[Any], description: Description) -> dict[str, Action]:
-    """Return a protocol's declared actions, or else its verbs that can be typed."""
+    """Return a protocol's declared actions, or else its methods with simple types."""
     if description.actions is not None:
         return {it.name: it for it in (_action(kind, x) for x in description.actions)}
     found = {}
@@ -120,7 +120,7 @@ def actions_of(kind: type[Any], description: Description) -> dict[str, Action]:
             try:
                 found[verb] = _action(kind, verb, untyped=None)
             except LocalProtocolError:
-                continue  # a parameter has no input field, so the verb gets no button
+                continue  # a parameter has no input field, so it gets no button
     return found
 
 

@@ -1,7 +1,7 @@
-"""Churn as data: how long nodes stay and stay away, and who goes and comes when.
+"""Churn models: session lengths, downtimes, and the resulting joins and departures.
 
-A model draws times; it kills nobody. Whoever runs a cluster or a simulation takes the
-next event, lets time pass until then, and does what it says.
+A model only draws times; it does not kill nodes. The caller takes the
+next event, waits until its time, and applies it to the cluster or simulation.
 Source: for exponential lifetimes I. Stoica et al., "Chord", ToN 2003, section 6.4; for
 heavy tails D. Stutzbach and R. Rejaie, "Understanding Churn in Peer-to-Peer Networks",
 IMC 2006: Weibull with a shape of 0.34 to 0.59.
@@ -23,7 +23,7 @@ from p2pkit.faults.traces import sessions_in
 
 Seconds = Annotated[float, Meta(gt=0.0)]
 KILL, RESTART = "kill", "restart"
-"""What happens to a node; the words are verbs of a cluster."""
+"""The kinds of change, named after the cluster methods that apply them."""
 
 
 class Churn(Settings, frozen=True):
@@ -59,8 +59,8 @@ class Churn(Settings, frozen=True):
     ) -> Iterator[Change]:
         """Yield the departures and joins until `until_s`, in time order.
 
-        All nodes are alive at 0. Each node's next change is drawn when its last one
-        was taken, so memory is one entry a node.
+        All nodes are alive at 0. A node's next change is drawn only when its previous
+        one is yielded, so memory use is one entry per node.
         """
         coming = [Change(self.session.draw(rng), node, KILL) for node in nodes]
         heapq.heapify(coming)
@@ -164,13 +164,13 @@ class Measured(Settings, frozen=True):
     ) -> Iterator[Change]:
         """Yield the departures and joins until `until_s`, in time order.
 
-        `nodes` stand for those of the trace, in order of appearance.
+        `nodes` are matched with those of the trace, in order of appearance.
         """
         if len(self.names) != len(nodes):
             reason = f"the trace has {len(self.names)} nodes: give as many, and not "
             raise LocalProtocolError(reason + str(len(nodes)))
         place = dict(zip(self.names, nodes, strict=True))
-        away = dict.fromkeys(place, 0.0)  # since when
+        away = dict.fromkeys(place, 0.0)  # offline since this time
         found = []
         for name, began_s, ended_s in sorted(self.sessions, key=lambda one: one[1]):
             if began_s > away[name]:

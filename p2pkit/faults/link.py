@@ -1,4 +1,4 @@
-"""Links: what a rule is asked about a packet, and everything that may befall it."""
+"""Link models: latency, loss, bandwidth, and the interface of fault rules."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ import msgspec
 
 from p2pkit.core import Address, LocalProtocolError, Recent, brief
 
-# Latencies: how long a packet is on its way, as distributions.
+# Latency distributions.
 #
-# Constant, or drawn from a distribution whose tail is cut at `LONGEST_S`.
+# A latency is constant, or drawn from a distribution truncated at `LONGEST_S`.
 
 LONGEST_S = 60.0
-"""No packet is longer on its way: a heavy tail must end before the run does."""
+"""Maximum latency of a packet; a heavy tail must not outlast the run."""
 
 
 class Latency(Protocol):
@@ -69,7 +69,7 @@ class Normal(msgspec.Struct, frozen=True):
 
 
 class Exponential(msgspec.Struct, frozen=True):
-    """At least `least_s`, and an exponential queueing delay of mean `mean_s` more."""
+    """A base delay `least_s` plus an exponential queueing delay of mean `mean_s`."""
 
     mean_s: float
     least_s: float = 0.0
@@ -84,7 +84,7 @@ class Exponential(msgspec.Struct, frozen=True):
 
 
 class Pareto(msgspec.Struct, frozen=True):
-    """From `least_s` to `most_s`, with a tail: the smaller `shape`, the heavier."""
+    """Pareto delays from `least_s` to `most_s`; a smaller `shape` is heavier-tailed."""
 
     least_s: float
     shape: float = 2.5
@@ -102,7 +102,7 @@ class Pareto(msgspec.Struct, frozen=True):
 
 
 class LogNormal(msgspec.Struct, frozen=True):
-    """Half of the delays are below `median_s`; `sigma` is the spread of their log."""
+    """Log-normal delays with median `median_s`; `sigma` is their log's deviation."""
 
     median_s: float
     sigma: float = 0.5
@@ -124,7 +124,7 @@ class Chance(Protocol):
         ...
 
     def randrange(self, start: int, /) -> int:
-        """Return a whole number in ``[0, start)``."""
+        """Return an integer in ``[0, start)``."""
         ...
 
     def uniform(self, a: float, b: float) -> float:
@@ -148,10 +148,10 @@ def _require_ordered(what: str, *values: float) -> None:
 
 
 FIRST_RESEND_S = 0.2
-"""After how long TCP sends a lost segment again (Linux's least RTO); then doubled."""
+"""TCP's first retransmission timeout (Linux's minimum RTO); doubled on each retry."""
 
 MAX_QUEUES = 65_536
-"""Queues that one bandwidth limit keeps; the one unused longest is forgotten."""
+"""Maximum queues per bandwidth limit; the least recently used is evicted."""
 
 
 class Packet(msgspec.Struct, frozen=True, gc=False):
@@ -197,7 +197,7 @@ class Verdict(msgspec.Struct, frozen=True, gc=False):
 
 
 class Rule(Protocol):
-    """A fault rule: decides a packet's fate, or returns `None` to defer to the next."""
+    """A fault rule: returns a verdict on a packet, or `None` to defer to the next."""
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
         """Return the verdict on `packet`, or None if this rule does not apply."""
@@ -221,11 +221,11 @@ class Bandwidth:
 
     Notes
     -----
-    Packets are judged where they are sent, and each host process of a cluster keeps
-    queues of its own. So ``per="target"`` bounds what a node gets from each process,
-    and with several processes it may get as many times the rate; in virtual time and
+    Rules are applied at the sender, and each host process of a cluster keeps
+    separate queues. So ``per="target"`` bounds what a node gets from each process,
+    and with several processes it may get that multiple of the rate; in virtual time and
     with ``processes=1`` it bounds all that the node gets. ``"link"`` and ``"source"``
-    hold everywhere. When a cluster's faults or its link change, queues start empty.
+    are always exact. When a cluster's faults or its link change, queues start empty.
     """
 
     def __init__(
@@ -248,7 +248,7 @@ class Bandwidth:
         self._free_s = Recent(MAX_QUEUES)
 
     def wait_s(self, packet: Packet) -> float | None:
-        """Return how long `packet` waits for its turn; None if the queue is full."""
+        """Return the queueing delay of `packet`; None if the queue is full."""
         key = self._key(packet)
         rate, free = self.bytes_per_s, self._free_s
         started_s = max(
@@ -306,7 +306,7 @@ class Link(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def fixed_delay_s(self) -> float | None:
-        """The delay of every packet if nothing else can happen to one, else None."""
+        """The delay of every packet if the link is constant and lossless, else None."""
         odds = self.loss or self.duplication or self.reordering or self.corruption
         if odds or self.bandwidth or not isinstance(self.latency, Constant):
             return None
@@ -336,7 +336,7 @@ class Link(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def resend_delay_s(loss: float, rng: Chance) -> float:
-    """Return how long a stream waits until a message gets through, in seconds."""
+    """Return the delay that TCP retransmissions add to a message, in seconds."""
     delay_s, resend_s = 0.0, FIRST_RESEND_S
     while loss and delay_s + resend_s < LONGEST_S and rng.random() < loss:
         delay_s += resend_s
@@ -352,7 +352,7 @@ def require_odds(name: str, odds: Any) -> None:
 
 
 def flip_one_bit(data: bytes, rng: Chance) -> bytes:
-    """Return `data` with one bit flipped, as a corrupted packet arrives.
+    """Return `data` with one random bit flipped, to simulate corruption.
 
     Examples
     --------

@@ -1,8 +1,8 @@
-"""Routers that translate addresses (NAT): what they let out, and whom they let in.
+"""Network address translation (NAT): a model of mapping and filtering behavior.
 
-What it shows: a router makes two choices. *Mapping*: does a socket keep its outside
-port for every peer? *Filtering*: who may send to that port? The four kinds of the
-textbook are four pairs of answers. Virtual time obeys the rules here; on sockets Linux
+What it shows: a NAT makes two choices. *Mapping*: does a socket keep the same external
+port for every peer? *Filtering*: which peers may send to that port? The four textbook
+kinds are four pairs of answers. The simulator uses this model; on real sockets Linux
 does the same work, see ``cluster/routers/namespaces.py``.
 Source: RFC 4787, sections 4.1, 4.3 and 5; the names are those of RFC 3489, section 5.
 Read next: ``protocols/traversal/discovery.py``.
@@ -20,35 +20,35 @@ from p2pkit.faults.link import Chance
 KINDS = ("full-cone", "address-restricted", "port-restricted", "symmetric")
 
 TIMEOUT_S = 30
-"""How long a router remembers a silent flow; Linux's default for UDP."""
+"""How long a NAT keeps an idle mapping; Linux's default for UDP."""
 
 MAX_FLOWS = 65_536
-"""A router with so many holes drops the packets of new flows."""
+"""Maximum mappings per NAT; beyond it, packets of new flows are dropped."""
 
 
 class Home(NamedTuple):
-    """A router and the nodes behind it, whose ports differ."""
+    """A NAT and the nodes behind it, which have distinct ports."""
 
     kind: str
-    outside: str  # the router's public address
+    outside: str  # the NAT's public address
     inside: tuple[Address, ...]
     timeout_s: int = TIMEOUT_S
 
 
 class Nat:
-    """The tables of one router."""
+    """The mapping and filtering state of one NAT."""
 
     def __init__(self, home: Home) -> None:
         self.home = home
-        # (inside address, peer) -> outside port, which a symmetric router draws
+        # (inside address, peer) -> outside port, random for a symmetric NAT
         self._ports: dict[tuple[Address, Address], int] = {}
-        # (outside port, who may send to it) -> inside address, and until when
+        # (outside port, allowed sender) -> inside address and expiry time
         self._holes = OrderedDict[tuple[int, Any], tuple[Address, float]]()
 
     def outbound(
         self, source: Address, to: Address, now_s: float, rng: Chance
     ) -> Address | None:
-        """Open a hole, if there is room; return the source as the outside sees it."""
+        """Create or refresh a mapping; return the public source, or None if full."""
         self._expire(now_s)
         kind, port = self.home.kind, source[1]
         if kind == "symmetric":
@@ -65,7 +65,7 @@ class Nat:
         return self.home.outside, port
 
     def inbound(self, sender: Address, port: int, now_s: float) -> Address | None:
-        """Return who gets a datagram from outside; None if it finds no hole."""
+        """Return the inside address for an incoming datagram; None if filtered."""
         self._expire(now_s)
         for who in (sender, sender[0], "anybody"):
             if (port, who) in self._holes and self._has_room(port, sender):
@@ -102,7 +102,7 @@ class Nat:
 
 
 class Internet:
-    """All routers of a run, and the `public` nodes, which have none."""
+    """All NATs of a run, and the `public` nodes, which are not behind one."""
 
     def __init__(self, homes: Iterable[Home], public: Iterable[Address] = ()) -> None:
         self._at = {home.outside: Nat(home) for home in homes}
@@ -118,30 +118,30 @@ class Internet:
     def leave(
         self, source: Address, to: Address, now_s: float, rng: Chance
     ) -> Address | None:
-        """Return the source that a packet shows; None if no route leads to `to`."""
+        """Return a packet's source after translation; None if `to` is unreachable."""
         ours, theirs = self._behind.get(source[0]), self._behind.get(to[0])
-        if ours is theirs:  # both public, or in one home
+        if ours is theirs:  # both public, or behind the same NAT
             return source
         if ours is None or theirs is not None or to[0] == ours.home.outside:
             return None
         return ours.outbound(source, to, now_s, rng)
 
     def enter(self, sender: Address, to: Address, now_s: float) -> Address | None:
-        """Return whom a router at `to` hands a datagram; None if nobody."""
+        """Return the inside address to which a NAT at `to` forwards, or None."""
         nat = self._at.get(to[0])
         return nat.inbound(sender, to[1], now_s) if nat else None
 
     def caller(self, source: str, to: str) -> str | None:
-        """Return the host that a stream seems to come from; None without a route."""
+        """Return a stream's source host after translation; None if unreachable."""
         ours, theirs = self._behind.get(source), self._behind.get(to)
         if ours is theirs:
             return source
         return ours.home.outside if ours and not theirs else None
 
     def node_at(self, address: Address) -> Address:
-        """Return the node that speaks from an address, as fault rules name it.
+        """Return the listening address of the node that `address` belongs to.
 
-        Where a port does not tell, the first node of a home stands for all of it.
+        If the port does not identify it, return the first node behind that NAT.
         """
         if nat := self._at.get(address[0]):
             inside = nat.home.inside

@@ -1,4 +1,4 @@
-"""The plan: which rules hold now, in order, and the link behind them all."""
+"""The fault plan: an ordered list of active rules, and a default link."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ class Plan:
 
     @property
     def link(self) -> Link | None:
-        """The link behind all rules; setting it changes it for the next packet."""
+        """The link for packets that no rule decides; a change applies at once."""
         return self._link
 
     @link.setter
@@ -135,10 +135,10 @@ class Plan:
         self.fixed_delay_s = None if self._rules or self.internet else fixed_s
 
 
-# Rules: partitions, cuts, losses, and a link model for some packets only.
+# Rules: partitions, packet loss, and link models for selected packets.
 
 Addresses = Iterable[Address] | None
-"""Which nodes, by the address each listens at; None for all of them."""
+"""A set of nodes, by listening address; None means all nodes."""
 
 
 class Partition:
@@ -159,7 +159,7 @@ class Partition:
         }
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
-        """Drop what crosses from one group to another."""
+        """Drop packets between different groups."""
         source, to = self._group.get(packet.source), self._group.get(packet.to)
         if source is None or to is None or source == to:
             return None
@@ -186,7 +186,7 @@ class Isolate:
         self._addresses = frozenset(addresses)
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
-        """Drop what comes from or goes to one of them."""
+        """Drop packets from or to an isolated node."""
         if packet.source in self._addresses or packet.to in self._addresses:
             return Verdict((), "isolated")
         return None

@@ -1,7 +1,7 @@
 """Churn traces: tables of join and leave events, or of sessions.
 
 Columns are recognized by their titles. A table without titles must have one of the
-documented layouts, and whatever could be read in two ways is refused.
+documented layouts, and ambiguous input is rejected.
 """
 
 # ruff: noqa: EM101, EM102, TRY003
@@ -161,13 +161,13 @@ def sessions_in(
     return tuple(found), f"{kind} in columns {', '.join(named)}, times as {clock.form}"
 
 
-# Which column holds what.
+# Identifying the columns.
 
 
 def _header(
     table: TextTable, columns: Mapping[str, str | int] | None
 ) -> tuple[tuple[str, ...], list[Row]]:
-    """Return the titles and the data: every row of data has a digit, a header none."""
+    """Return the header and the data rows; only data rows have numeric cells."""
     rows = table.rows
     for at, row in enumerate(rows[:MAX_TITLE_ROWS]):
         has_time = any(re.match(r"[-+.]?\d", cell) for cell in row.cells)
@@ -209,7 +209,7 @@ def _join_dates(
     days = [c for c in days if CLOCK.fullmatch(first[c + 1])]
     if not days:
         return titles, rows
-    is_titled = len(titles) >= len(first)  # or else spaces have split one column
+    is_titled = len(titles) >= len(first)  # otherwise spaces split one column in two
     joined = []
     for row in rows:
         cells = list(row.cells)
@@ -241,7 +241,7 @@ def _titled(titles: Sequence[str], rows: Sequence[Row], online: object) -> Roles
             if online is not None or rows[0].cell(column).lower() in TRUTH:
                 event = column
             elif number_in(rows[0].cell(column)) is None:
-                event = column  # `_states` names the word that it does not know
+                event = column  # `_states` will report the unknown word
     fitting: dict[str, list[int]] = {}
     for column, title in enumerate(titles):
         role = _role(title)
@@ -295,7 +295,7 @@ def _untitled(rows: Sequence[Row]) -> Roles:
         if time != node and re.fullmatch(r"[-+.]?\d[^.]*\.?[^.]*", rows[0].cell(time))
         if not re.fullmatch(r"\d+[.,]\d+|\d{4}-\d\d-\d\d.*", rows[0].cell(node))
     ]
-    if len(readings) > 1 and len(others) == 2:  # both are whole numbers
+    if len(readings) > 1 and len(others) == 2:  # both are integers
         readings = [one for one in readings if _is_plausible(rows, one)]
     if len(readings) != 1:
         raise FormatError(f"cannot tell the time from the node in {rows[0]}; {CHOOSE}")
@@ -303,7 +303,7 @@ def _untitled(rows: Sequence[Row]) -> Roles:
 
 
 def _is_plausible(rows: Sequence[Row], roles: Roles) -> bool:
-    """Whether under this reading nodes recur, and each alternates its events."""
+    """Return whether these roles make nodes recur and alternate join and leave."""
     events: dict[str, list[tuple[float, str]]] = {}
     for row in rows:
         event = number_in(row.cell(roles["time"])) or 0.0, row.cell(roles["event"])
@@ -313,7 +313,7 @@ def _is_plausible(rows: Sequence[Row], roles: Roles) -> bool:
 
 
 def _intervals(row: Row) -> Iterator[Row]:
-    """Split a row of a node and several sessions, perhaps after their number."""
+    """Split a row of several sessions, optionally preceded by their count."""
     node, *times = row.cells
     if len(times) % 2 and len(times) > 1 and times[0] == str(len(times) // 2):
         del times[0]
@@ -325,7 +325,7 @@ def _intervals(row: Row) -> Iterator[Row]:
         yield Row(row.line, (node, start, end))
 
 
-# What the cells mean.
+# Interpreting the cells.
 
 
 def _is_join(cell: str) -> bool | None:
@@ -368,7 +368,7 @@ def _states(
 
 
 class _Clock:
-    """The columns of times in seconds; dates count from the earliest in the trace."""
+    """The time columns, converted to seconds; dates count from the earliest one."""
 
     def __init__(
         self, titles: Sequence[str], rows: Sequence[Row], roles: Roles, unit: str | None
@@ -481,7 +481,7 @@ class _Clock:
 
 
 def _require_seconds(cells: Sequence[str], separator: str) -> None:
-    """Refuse plain numbers that a spreadsheet may have made of something else."""
+    """Reject numbers that may be spreadsheet dates or have a thousands separator."""
     dotted = [cell for cell in cells if "." in cell]
     what = ""
     if dotted and all(re.fullmatch(r"[1-9]\d?\d?\.\d{3}", cell) for cell in dotted):
@@ -500,7 +500,7 @@ def _require_seconds(cells: Sequence[str], separator: str) -> None:
 def _of_events(
     rows: Sequence[Row], node: int, times_s: Sequence[float], is_up: Sequence[bool]
 ) -> list[Session]:
-    """Return the sessions between events; a node that first leaves was there at 0."""
+    """Pair events into sessions; a node that first leaves was online at time 0."""
     sessions: dict[str, list[Session]] = {}
     for at in sorted(range(len(rows)), key=times_s.__getitem__):
         name, at_s = rows[at].cells[node], times_s[at]

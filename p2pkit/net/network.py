@@ -1,4 +1,4 @@
-"""Network: nodes on real sockets in the event loop that runs here."""
+"""A network of nodes on real sockets, in the current event loop."""
 
 from __future__ import annotations
 
@@ -51,23 +51,23 @@ from p2pkit.net.streams import (
 T = TypeVar("T")
 
 MOST_SELECTED = 500 if sys.platform == "win32" else 1000
-"""Sockets that `select` waits for, 512 or 1,024, less those of the process itself."""
+"""Maximum sockets under `select`: 512 or 1,024, minus the process's own."""
 
 MOST_REPLACED = 64
-"""Former lives of nodes that may stay in memory; in a larger network one a node."""
+"""Restarts between two cleanups of dead nodes; the node count if that is larger."""
 
 CHECK_S = 0.001
-"""How often a condition is asked for: nothing on a socket tells when one changes."""
+"""Polling interval of `run_until`: no event signals that a condition changed."""
 
 
 class Network:
-    """Nodes on real sockets; an async context manager that leaves nothing behind.
+    """Nodes on real sockets; an async context manager that closes them on exit.
 
     Parameters
     ----------
     seed : int
-        Starts the generator of every node and of the faults; timing is real, so two
-        runs are not the same.
+        Seeds the generators of the nodes and the faults; timing is real, so two
+        runs still differ.
     faults : Plan, optional
         The fault rules, which the sender applies to each packet.
     on_record : callable, optional
@@ -81,15 +81,15 @@ class Network:
     Attributes
     ----------
     nodes : dict of str to NetNode
-        Every node by name; a dead one until its name is used again.
+        All nodes by name; a dead node stays until its name is reused.
     lingering : dict of Address to DatagramNode
-        Dead nodes of which a fault plan still holds datagrams back, by address.
+        Dead nodes that still have delayed datagrams to send, by address.
     tap : Tap or None
         Receives every message; may be set or removed at any time.
     gate : Gate
         Decides where nodes may send.
     namespaces : dict of str to callable
-        By host: what enters the network namespace that its sockets are made in.
+        By host: a context manager that enters the network namespace of its sockets.
     """
 
     def __init__(
@@ -115,10 +115,10 @@ class Network:
         self.wheel = Wheel(self.loop)
         self.streams: set[NetStream] = set()
         self.ends: dict[Address, str] = {}
-        self.captures = 0  # that run now, and will ask for `ends` of closed streams
+        self.captures = 0  # running captures; they need `ends` of closed streams
         self.namespaces: dict[str, Callable[[], AbstractContextManager[None]]] = {}
         self.wire_tap: WireTap | None = None
-        self._earlier: dict[str, WireCount] = {}  # of nodes that were started anew
+        self._earlier: dict[str, WireCount] = {}  # counts from before a restart
         self._replaced = 0  # since the last sweep
         self.lingering: dict[Address, DatagramNode] = {}
         self._tasks = asyncio.TaskGroup()
@@ -142,7 +142,7 @@ class Network:
         for stream in ending:
             await stream.gone.wait()
         if kind is not asyncio.CancelledError:
-            # What the body raised goes on as it is, not inside a group.
+            # Let the body's exception propagate as is, not in an ExceptionGroup.
             kind = error = trace = None
         await self._tasks.__aexit__(kind, error, trace)
 
@@ -159,12 +159,13 @@ class Network:
         node_id: int | None = None,
         saved: bytes | None = None,
     ) -> NetNode:
-        """Add a node; port 0 stands for one that is free.
+        """Add a node; port 0 picks a free port.
 
-        A dead node's name may be used again. Without a `node_id` the protocol chooses;
-        `saved` is what its `save` returned before a restart. Raises `TransportError` if
-        the address is taken, is not this machine's, or lies outside, `ForbiddenTarget`
-        if the class attacks, and this network is not confined.
+        A dead node's name may be reused. Without a `node_id` the protocol chooses one.
+        `saved` is the state that its `save` returned before a restart. Raises
+        `TransportError` if the address is in use, not local, or beyond the loopback
+        without `outside`, and `ForbiddenTarget` for an attacker in an unconfined
+        network.
         """
         require_confined(protocol_class, self.confined)
         _require_free(self, name, listen)
@@ -196,11 +197,9 @@ class Network:
         return node
 
     async def run_until(self, condition: Callable[[], bool], limit_s: float) -> bool:
-        """Wait until `condition` holds, asking every millisecond.
+        """Wait until `condition` holds, polling it every millisecond.
 
-        Cancelling it changes nothing.
-
-        Returns whether it held within `limit_s` seconds.
+        Returns whether it held within `limit_s` seconds. Safe to cancel.
         """
         deadline_s = time.monotonic() + limit_s
         while not condition():
@@ -233,41 +232,41 @@ class Network:
         return operation.result
 
     def confine(self, targets: Targets) -> None:
-        """Let nodes here send to these addresses alone, from now on; see `Gate`."""
+        """Restrict all further traffic to these addresses; see `Gate`."""
         self.gate.confine(targets)
         for stream in [s for s in self.streams if not self.gate.welcomes(s.peer[0])]:
             stream.abort()
 
     @property
     def confined(self) -> Targets | None:
-        """Where alone nodes may send, once `confine` was called."""
+        """The only allowed destinations; None until `confine` is called."""
         return self.gate.confined
 
     def soon(self, call: Callable[..., None], *arguments: Any) -> None:
-        """Call it when what runs now has returned."""
+        """Schedule a callback for the next iteration of the event loop."""
         self.loop.call_soon(call, *arguments)
 
     def start(self, work: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]:
-        """Run a coroutine as a task that ends with this network at the latest."""
+        """Run a coroutine as a task that is canceled when the network closes."""
         task = self._tasks.create_task(work, name=name)
         self._running.add(task)
         task.add_done_callback(self._running.discard)
         return task
 
     def tap_wire(self, tap: WireTap | None) -> None:
-        """Have nodes exchange bytes with the kernel by way of a tap, or directly."""
+        """Install a wire tap on all nodes, or remove it with None."""
         self.wire_tap = tap
         for node in (*self.nodes.values(), *self.lingering.values()):
             node.heed_wire_tap()
 
     def wire_count(self, name: str) -> WireCount:
-        """Return what a node gave to the kernel and took from it, in all its lives."""
+        """Return a node's traffic with the kernel, summed over its restarts."""
         count = self.nodes[name].wire_count()
         earlier = self._earlier.get(name)
         return count if earlier is None else earlier + count
 
     def has_room(self) -> bool:
-        """Whether the loop can wait for one more socket: `select` takes only some."""
+        """Return whether the loop can watch one more socket; `select` has a limit."""
         if not self._selects:
             return True
         alive = (one for one in self.nodes.values() if one.state is not NodeState.DEAD)
@@ -285,7 +284,7 @@ class Network:
         more = "give the cluster more processes="
         if self._selects:
             return f"this system waits for {MOST_SELECTED} in one process: {more}"
-        import resource  # not there on Windows, where all loops select
+        import resource  # missing on Windows, where all loops select
 
         most = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
         return (
@@ -294,29 +293,29 @@ class Network:
         )
 
     def note_end(self, at: Address, name: str) -> None:
-        """Remember from where a node opened a stream."""
+        """Record which node opened a stream from this local address."""
         if len(self.ends) >= MAX_ENDS:
             del self.ends[next(iter(self.ends))]
         self.ends[at] = name
 
     def replace(self, name: str, node: NetNode) -> None:
-        """Take a node up, and keep what one of its name has counted before."""
+        """Register a node, keeping the wire counts of its previous incarnation."""
         if name in self.nodes:
             self._earlier[name] = self.wire_count(name)
             self._replaced += 1
         self.nodes[name] = node
-        # A sweep walks over all nodes, so it waits until as many have been replaced.
+        # A sweep visits every node, so amortize it over as many restarts.
         if self._replaced >= max(MOST_REPLACED, len(self.nodes)):
             self._replaced = 0
             self._sweep()
 
     def _sweep(self) -> None:
-        """Let go of what former lives of nodes have left."""
+        """Free the timers, stream addresses and objects of dead incarnations."""
         self.wheel.sweep()
         if not self.captures and self.wire_tap is None:
             used = {one.local for one in self.streams}
             self.ends = {at: name for at, name in self.ends.items() if at in used}
-        gc.collect()  # a node and its protocol hold each other
+        gc.collect()  # a node and its protocol form a reference cycle
 
 
 def _sockets(carrier: str, listen: Address) -> tuple[socket.socket, ...]:
@@ -356,18 +355,18 @@ def _require_free(network: Network, name: str, listen: Address) -> None:
         raise TransportError(reason)
 
 
-# The gate: which addresses nodes of one network may send to.
+# The gate: an egress filter for the nodes of one network.
 
 MAX_SEEN = 65_536
-"""Addresses remembered as fit to send to; then they are looked at again."""
+"""Maximum cached allowed addresses; the cache is cleared when full."""
 
 
 class Gate:
-    """Lets messages out to the loopback, or to the nodes of one cluster alone.
+    """Allows traffic only to the loopback or, once confined, to one cluster's nodes.
 
-    `outside`: whether addresses beyond the loopback are fine as well. `seen`: those
-    that were found fit; a driver asks for others alone. Empty while confined.
-    `confined`: where alone nodes may send, once `confine` was called.
+    `outside` also allows addresses beyond the loopback. `seen` caches allowed
+    addresses, for which a driver skips `admit`; it stays empty while confined.
+    `confined` holds the only allowed destinations after `confine`.
     """
 
     def __init__(self, *, outside: bool) -> None:
@@ -376,20 +375,19 @@ class Gate:
         self.confined: Targets | None = None
 
     def confine(self, targets: Targets) -> None:
-        """Let out what goes to these addresses, and nothing else, from now on.
+        """Allow only traffic to these addresses from now on.
 
-        Called anew when they change; there is no way back. Attackers run only where
-        this was called. It holds for every node: an attacker must not have honest
-        ones send where it may not, by naming a stranger or in a stranger's name.
+        Called again when they change; it cannot be undone. Attackers run only behind a
+        confined gate. It applies to all nodes, so that an attacker cannot make honest
+        nodes contact an outside address by advertising or spoofing it.
         """
         self.confined = targets
         self.seen.clear()
 
     def admit(self, to: Address) -> Address | None:
-        """Return the address if it may be sent to, and remember it; None if not.
+        """Return the address if it is allowed, and cache it; None otherwise.
 
-        A host name is refused here: a peer that names one must not make us ask a
-        name server.
+        Host names are rejected, so that a peer cannot trigger a DNS query.
         """
         if self.confined is not None:
             return self.confined.find(to)
@@ -402,20 +400,20 @@ class Gate:
         return to
 
     def holds_back(self, to: Address) -> bool:
-        """Tell whether an address that was fit is so no more: its node has ended."""
+        """Return whether an admitted address is now blocked because its node died."""
         return self.confined is not None and to not in self.confined
 
     def welcomes(self, host: str) -> bool:
-        """Tell whether a stream that somebody at `host` opened may stay."""
+        """Return whether an incoming stream from `host` is allowed."""
         return self.confined is None or self.confined.has_host(host)
 
     @property
     def refusal(self) -> str:
-        """What a message is counted under that is not let out."""
+        """The drop reason under which a blocked message is counted."""
         return "no address of ours" if self.confined is None else NO_NODE_OF_OURS
 
 
-# What nodes exchange with the kernel: always counted, and tapped where wanted.
+# Traffic between nodes and the kernel: always counted, optionally tapped.
 
 MAX_ENDS = 65_536
-"""Ports of opened streams that are remembered; there are no more of one address."""
+"""Maximum remembered local addresses of outgoing streams: all ports of one host."""

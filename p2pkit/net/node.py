@@ -1,4 +1,4 @@
-"""Nodes on real sockets: what both carriers share, and the timers."""
+"""Nodes on real sockets: what UDP and TCP share, timers, and wire counts."""
 
 from __future__ import annotations
 
@@ -37,31 +37,31 @@ class NetNode(Node):
     ) -> None:
         super().__init__(network, name, me)
         self.network, self.sock = network, sock
-        self.awake = asyncio.Event()  # not set while paused
+        self.awake = asyncio.Event()  # cleared while paused
         self._pump_task: asyncio.Task[None] | None = None
 
     def judge(self, source: Address, to: Address, size: int, stream: bool) -> Verdict:
-        """Ask the fault plan about a packet."""
+        """Return the fault plan's verdict on a packet."""
         packet = Packet(source, to, size, self.network.now(), stream)
         return self.network.faults.judge(packet, self.fault_rng)
 
     def wire_count(self) -> WireCount:
-        """Return what the node gave to the kernel, and took from it, so far."""
+        """Return counts of the node's traffic to and from the kernel."""
         raise NotImplementedError
 
     def heed_wire_tap(self) -> None:
-        """Take notice that the network has a wire tap now, or none any more."""
+        """Update the node after the network's wire tap was set or removed."""
 
     def open(self) -> None:
-        """Begin to hear; called once the protocol is there."""
+        """Start receiving; called once the protocol is attached."""
         self._go_on()
 
     def on_readable(self) -> None:
-        """Take what the socket has."""
+        """Handle the socket becoming readable."""
         raise NotImplementedError
 
     async def pump(self) -> None:
-        """Do the same for ever, where the loop has no `add_reader` (proactor)."""
+        """Read the socket forever, on loops without `add_reader` (proactor)."""
         raise NotImplementedError
 
     def _leave(self, *, abrupt: bool) -> None:
@@ -84,7 +84,7 @@ class NetNode(Node):
             self.network.soon(timer.ring)
 
     def _turn_away(self) -> None:
-        """Leave what comes in the kernel."""
+        """Stop reading; incoming data stays in the kernel's buffer."""
         self.awake.clear()
         if self._pump_task is None:
             self.network.loop.remove_reader(self.sock)
@@ -100,7 +100,7 @@ class NetNode(Node):
 
 
 class NetContext:
-    """The part of the port that both carriers share."""
+    """The part of `Context` that UDP and TCP share."""
 
     __slots__ = ("_network", "_node", "me", "rng")
 
@@ -112,15 +112,15 @@ class NetContext:
 
     @property
     def epoch_s(self) -> float:
-        """When the run began, in seconds since 1970."""
+        """The Unix time at which the run began."""
         return time.time() - self._network.now()
 
     def now(self) -> float:
-        """Return the seconds since the run began, as the node's clock has them."""
+        """Return the seconds since the run began, according to the node's clock."""
         return self._network.now() * self._node.pace + self._node.ahead_s
 
     def after(self, delay_s: float, call: Callable[[], None]) -> NodeTimer:
-        """Call `call` once, `delay_s` seconds from now, never before this returns."""
+        """Schedule `call` in `delay_s` seconds; it never runs before this returns."""
         timer = NodeTimer(call, self._node)
         if delay_s <= 0:
             self._network.soon(timer.ring)
@@ -137,24 +137,21 @@ class NetContext:
 
 # A timer wheel: timers and delayed packets in buckets of one millisecond.
 #
-# One event loop timer serves them all. Against a loop timer for each delayed datagram
-# this saves a third of its cost, and a late packet is at most a millisecond late.
+# One event loop timer serves them all. Compared with a loop timer per delayed datagram,
+# this saves a third of the cost and adds at most a millisecond of delay.
 
 TICKS_PER_S = 1000
-"""Buckets a second."""
+"""Buckets per second."""
 
 
 class Wheel:
-    """Calls that are to come, in buckets.
-
-    `loop`: where the one timer runs.
-    """
+    """A timer wheel: scheduled callbacks in buckets, driven by one timer on `loop`."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self._buckets: dict[int, list[tuple[Callable[..., None], tuple[Any, ...]]]] = {}
         self._ticks: list[int] = []  # the keys of `_buckets` as a heap
-        self._turned_to = -1  # the tick that was served last
+        self._turned_to = -1  # the last tick processed
         self._handle: asyncio.TimerHandle | None = None
         self._armed_for = 0
         self._size = 0
@@ -175,7 +172,7 @@ class Wheel:
         self._size += 1
 
     def sweep(self) -> None:
-        """Forget the timers that can never ring: each holds all of its node."""
+        """Remove timers that can never fire: each keeps its whole node in memory."""
 
         def is_void(call: Callable[..., None]) -> bool:
             timer = getattr(call, "__self__", None)
@@ -190,7 +187,7 @@ class Wheel:
         self._size = sum(map(len, self._buckets.values()))
 
     def close(self) -> None:
-        """Forget everything that was to come."""
+        """Discard all scheduled callbacks."""
         self._buckets.clear()
         self._ticks.clear()
         self._size = 0
@@ -210,7 +207,7 @@ class Wheel:
 
     def _turn(self) -> None:
         self._handle = None
-        # The loop may call a little early; what is due then waits for the next turn.
+        # The loop may fire slightly early; buckets not yet due wait for the next call.
         now = math.floor(time.monotonic() * TICKS_PER_S)
         self._turned_to = max(self._turned_to, now)
         while self._ticks and self._ticks[0] <= now:
@@ -222,20 +219,19 @@ class Wheel:
             self._arm()
 
 
-# Sockets: bound where they were asked to be, or a sentence that says why not.
+# Sockets: binding, with a helpful error message on failure.
 
 BACKLOG = 128
-"""Connections that may wait to be accepted."""
+"""Maximum connections waiting to be accepted."""
 
 SO_MEMINFO = 55
-"""Linux: nine counters of a socket, the last of them the datagrams dropped."""
+"""Linux socket option: nine counters, the last being the datagrams dropped."""
 
 
 def is_numeric(host: str, *, outside: bool) -> bool:
-    """Tell whether `host` is an address, and on this machine's loopback.
+    """Return whether `host` is a numeric IPv4 or IPv6 loopback address.
 
-    `host`: what may be an IPv4 or IPv6 address. `outside`: whether addresses beyond the
-    loopback are fine as well.
+    With `outside`, any numeric address is accepted.
     """
     try:
         address = ipaddress.ip_address(host)
@@ -247,7 +243,7 @@ def is_numeric(host: str, *, outside: bool) -> bool:
 def datagram_socket(listen: Address) -> socket.socket:
     """Return a non-blocking UDP socket bound to `listen`.
 
-    Raises `TransportError` if the address is taken, is not this machine's, or is
+    Raises `TransportError` if the address is in use, is not local, or is
     forbidden.
     """
     sock = _bound(listen, socket.SOCK_DGRAM)
@@ -258,7 +254,7 @@ def datagram_socket(listen: Address) -> socket.socket:
 def stream_socket(listen: Address) -> socket.socket:
     """Return a non-blocking TCP socket that listens at `listen`.
 
-    Raises `TransportError` if the address is taken, is not this machine's, or is
+    Raises `TransportError` if the address is in use, is not local, or is
     forbidden.
     """
     sock = _bound(listen, socket.SOCK_STREAM)
@@ -271,7 +267,7 @@ def stream_socket(listen: Address) -> socket.socket:
 
 
 def address_of(sock: socket.socket) -> Address:
-    """Return where a socket is bound, as host and port."""
+    """Return a socket's local host and port."""
     host, port = sock.getsockname()[:2]
     return host, port
 
@@ -284,7 +280,7 @@ def family_of(host: str) -> socket.AddressFamily:
 def kernel_drops(sock: socket.socket) -> int:
     """Return how many datagrams the kernel dropped because the buffer was full.
 
-    Only Linux tells; elsewhere it is 0.
+    Only Linux reports this; elsewhere it is 0.
     """
     if sys.platform != "linux" or sock.fileno() < 0:
         return 0
@@ -303,7 +299,7 @@ def _bound(listen: Address, kind: socket.SocketKind) -> socket.socket:
         raise TransportError(_sentence(listen, error)) from error
     try:
         if kind is socket.SOCK_STREAM and sys.platform != "win32":
-            # A node that restarts takes its port back at once.
+            # Let a restarted node rebind its port immediately.
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if family is socket.AF_INET6:
             sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
@@ -336,70 +332,70 @@ def _sentence(listen: Address, error: Exception) -> str:
             return f"{where} cannot be listened at: {error}"
 
 
-# What a machine may refuse, played on one that does not: for tests and teachers.
+# Simulating a restricted machine, for tests and teachers.
 #
-# ``P2PKIT_WITHOUT=namespaces,packet-sockets,dumpcap`` has everything here behave as
-# where user namespaces, packet sockets or dumpcap are refused: any of these words, in
-# any order. This is the one place that reads it.
+# With ``P2PKIT_WITHOUT=namespaces,packet-sockets,dumpcap``, p2pkit behaves as if user
+# namespaces, packet sockets or dumpcap were denied. Any subset in any order works. This
+# is the only place that reads the variable.
 
 SWITCH = "P2PKIT_WITHOUT"
-"""The environment variable; words separated by commas."""
+"""The environment variable: a comma-separated list of features to deny."""
 
 Refusable = Literal["namespaces", "packet-sockets", "dumpcap"]
 
 
 def refuse_if_switched_off(what: Refusable) -> None:
-    """Raise the `PermissionError` of a machine that refuses `what`, if so asked."""
+    """Raise `PermissionError` if ``P2PKIT_WITHOUT`` lists the feature `what`."""
     if what in os.environ.get(SWITCH, "").split(","):
         raise PermissionError(errno.EPERM, os.strerror(errno.EPERM))
 
 
 def open_socket(family: int, kind: int, proto: int = 0) -> socket.socket:
-    """Open a socket in the network of this process.
+    """Open a socket in this process's network namespace.
 
-    Raises `OSError` if the system refuses it, or is to be taken for one that does.
+    Raises `OSError` if the system or ``P2PKIT_WITHOUT`` denies it.
     """
     if family == getattr(socket, "AF_PACKET", None):
         refuse_if_switched_off("packet-sockets")
     return socket.socket(family, kind, proto)
 
 
-# Wire counts: what one node gave to the kernel, and took from it.
+# Wire counts: the traffic that one node passed to and read from the kernel.
 #
-# `Counters` tells what a protocol said; these tell what went over the wire: with what
-# faults doubled, and without what they swallowed. They are made from the counters and
-# from counts on the rare ways around them, so the usual way pays nothing.
+# `Counters` counts what a protocol sent; these count what reached the wire, including
+# injected duplicates and excluding injected drops. They are derived from the counters
+# plus corrections on the rare paths, so the common path pays nothing.
 
 SO_PEEK_OFF = 42
 SIOCINQ, SIOCOUTQNSD = 0x541B, 0x894B  # <linux/sockios.h>
 
 MAX_WAITING = 100_000
-"""Datagrams of one socket that are counted; a megabyte holds some thousand."""
+"""Maximum datagrams counted in one socket; a megabyte holds a few thousand."""
 
 
 class WireCount(msgspec.Struct):
-    """What one node, or several, exchanged with the kernel so far."""
+    """The traffic of one or more nodes to and from the kernel."""
 
     # Datagrams handed to the kernel, and their payload
     sent: int = 0
     sent_bytes: int = 0
-    received: int = 0  # datagrams taken from it
-    socket_drops: int = 0  # datagrams that found the socket's buffer full
-    waiting: int = 0  # datagrams that lie in the socket
-    # Bytes of streams that left for the wire, and that arrived from it, read or not
+    received: int = 0  # datagrams read from it
+    socket_drops: int = 0  # datagrams dropped by a full socket buffer
+    waiting: int = 0  # unread datagrams in the socket
+    # Stream bytes that were transmitted, and that arrived (read or not)
     stream_sent: int = 0
     stream_received: int = 0
-    # Streams that were broken off: what then was under way is not known
+    # Aborted streams, whose bytes in transit are unknown
     broken: int = 0
-    lives: int = 1  # how often the node was started
-    is_there: bool = True  # whether it holds its socket now
+    lives: int = 1  # number of times the node was started
+    is_there: bool = True  # whether its socket is open
 
     def __add__(self, other: WireCount) -> WireCount:
-        """Return both together; of a node's lives, that of the later one."""
+        """Return the sum; `is_there` comes from `other`, the later incarnation."""
         return self._with(other, operator.add, other.is_there)
 
     def __sub__(self, earlier: WireCount) -> WireCount:
-        """Return what came since then."""
+        """Return the traffic since `earlier`."""
         return self._with(earlier, operator.sub, self.is_there)
 
     def _with(
@@ -412,10 +408,10 @@ class WireCount(msgspec.Struct):
 
 
 class StreamSums:
-    """What the streams of one node have carried.
+    """The traffic totals of one node's streams.
 
-    `sent_messages`, `sent_bytes`, `heard_messages`: messages on streams, which the
-    node's counters hold with those in datagrams.
+    `sent_messages`, `sent_bytes` and `heard_messages` cover streams only, whereas the
+    node's counters also include datagrams.
     """
 
     __slots__ = ("_ended", "heard_messages", "sent_bytes", "sent_messages")
@@ -425,28 +421,28 @@ class StreamSums:
         self._ended = WireCount(lives=0)
 
     def end(self, count: WireCount) -> None:
-        """Keep what a stream has carried that is no more."""
+        """Add the final counts of a closed stream."""
         self._ended += count
 
     def total(self, streams: Iterable[WireCount], *, is_there: bool) -> WireCount:
-        """Return what they all have carried, with those that still are."""
+        """Return the total of the closed streams and the given open ones."""
         found = sum(streams, self._ended + WireCount(lives=0))
         found.lives, found.is_there = 1, is_there
         return found
 
 
 def waiting_datagrams(sock: socket.socket) -> int:
-    """Return how many datagrams lie in a socket; they stay there.
+    """Return the number of unread datagrams in a socket, without consuming them.
 
-    Only Linux tells; elsewhere, and of a closed socket, it is 0. Datagrams without
-    any bytes are counted only once.
+    Only Linux reports this; elsewhere, and for a closed socket, it is 0. Empty
+    datagrams are counted only once.
     """
     if sys.platform != "linux" or sock.fileno() < 0:
         return 0
     memory = sock.getsockopt(socket.SOL_SOCKET, SO_MEMINFO, 36)
     if not struct.unpack_from("=I", memory)[0]:
-        return 0  # no byte of the buffer is in use
-    sock.setsockopt(socket.SOL_SOCKET, SO_PEEK_OFF, 0)  # each look goes one further
+        return 0  # the buffer is empty
+    sock.setsockopt(socket.SOL_SOCKET, SO_PEEK_OFF, 0)  # each peek advances by one
     byte, found = bytearray(1), 0
     try:
         with contextlib.suppress(BlockingIOError):
@@ -459,7 +455,7 @@ def waiting_datagrams(sock: socket.socket) -> int:
 
 
 def stream_bytes(sock: socket.socket, request: int) -> int:
-    """Return the bytes that a stream's socket holds: unread, or not sent yet."""
+    """Return the unread or unsent bytes of a TCP socket, as `request` selects."""
     if sys.platform != "linux" or sock.fileno() < 0:
         return 0
     import fcntl
@@ -468,43 +464,43 @@ def stream_bytes(sock: socket.socket, request: int) -> int:
     return int(struct.unpack("=i", answer)[0])
 
 
-# Wire taps: what goes to the kernel and comes from it, after all faults.
+# Wire taps: the bytes exchanged with the kernel, after fault injection.
 #
-# `core.Tap` is for those who watch messages; this one stands where bytes leave, so it
-# sees what a capture would see. While there is none, a node calls its socket directly.
+# `core.Tap` observes messages; a wire tap sits at the socket, so it sees what a packet
+# capture would see. Without one, a node calls its socket directly.
 
 SendTo = Callable[[bytes, Address], int]
 Take = Callable[[bytes, Any], None]
 
 
 class WireTap(Protocol):
-    """What nodes tell of the bytes that they exchange with the kernel."""
+    """An observer of the bytes that nodes exchange with the kernel."""
 
     def sending(self, source: Address, sendto: SendTo) -> SendTo:
-        """Return what a node calls instead of its socket's `sendto`."""
+        """Return a wrapper of the socket's `sendto`."""
         ...
 
     def arriving(self, target: Address, take: Take) -> Take:
-        """Return what a node calls instead of `take` with each datagram and sender."""
+        """Return a wrapper of `take`, the handler of incoming datagrams."""
         ...
 
     def opened(
         self, source: Address, target: Address, at_ns: int, *, is_ours: bool
     ) -> None:
-        """Hear that a stream from `source` is there, which was asked for at that time.
+        """Observe a new stream from `source`, which was requested at `at_ns`.
 
-        It is ours if the node at `source` tells, and not the one at `target`.
+        `is_ours` is true if the node at `source` reports it, not the one at `target`.
         """
         ...
 
     def wrote(self, source: Address, target: Address, data: bytes) -> None:
-        """Hear that a node wrote bytes to a stream."""
+        """Observe bytes that a node wrote to a stream."""
         ...
 
     def read(self, source: Address, target: Address, data: bytes) -> None:
-        """Hear that bytes of a stream came to the node at `target`."""
+        """Observe bytes that the node at `target` read from a stream."""
         ...
 
     def ended(self, source: Address, target: Address, *, broken: bool) -> None:
-        """Hear that the end of a stream at `source` is closed, or broken off."""
+        """Observe that the `source` end of a stream was closed or aborted."""
         ...

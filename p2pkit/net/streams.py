@@ -1,4 +1,4 @@
-"""Nodes on streams: who is listened for, connected to, accepted and closed."""
+"""The TCP transport: listening, connecting, accepting and closing streams."""
 
 from __future__ import annotations
 
@@ -42,10 +42,10 @@ if TYPE_CHECKING:
 
 
 CONNECT_S = 10.0
-"""How long a peer may take to answer the opening of a stream."""
+"""Timeout for opening a stream."""
 
 OUT_OF_SOCKETS_S = 0.1
-"""How long nobody is accepted when the process has no socket left."""
+"""How long to stop accepting connections when the process runs out of sockets."""
 
 
 class StreamNode(NetNode):
@@ -70,12 +70,12 @@ class StreamNode(NetNode):
         self.sums = StreamSums()
 
     def wire_count(self) -> WireCount:
-        """Return what the node gave to the kernel, and took from it, so far."""
+        """Return counts of the node's traffic to and from the kernel."""
         ours = (one.wire_count() for one in self.network.streams if one.node is self)
         return self.sums.total(ours, is_there=self.state is not NodeState.DEAD)
 
     def connect(self, to: Address) -> None:
-        """Open a stream; on failure the protocol hears `on_closed`."""
+        """Open a stream; on failure the protocol's `on_closed` is called."""
         if to in self.streams or to in self._connecting:
             return
         self._connecting.add(to)
@@ -95,7 +95,7 @@ class StreamNode(NetNode):
             self._start(there)
 
     def travel_s(self, source: Address, to: Address, size: int) -> float | None:
-        """Return how much longer bytes take under the fault plan; None if cut."""
+        """Return the delay that the fault plan adds; None if it blocks the packet."""
         fixed_s = self.network.faults.fixed_delay_s
         if fixed_s is not None:
             return fixed_s
@@ -103,7 +103,7 @@ class StreamNode(NetNode):
         return deliveries[0] if deliveries else None
 
     def take(self, call: Callable[[], None]) -> None:
-        """Make a call now, or after those that a pause holds."""
+        """Run a callback now, or queue it behind those deferred by a pause."""
         if self.state is NodeState.ALIVE and not self._held_calls:
             call()
         elif self.state is not NodeState.DEAD:
@@ -119,19 +119,19 @@ class StreamNode(NetNode):
         self.take(partial(self._tell_open, stream))
 
     def on_gone(self, stream: NetStream) -> None:
-        """Forget a stream, and tell the protocol."""
+        """Remove a closed stream, and notify the protocol."""
         stream.is_heard = False
         if self.streams.get(stream.peer) is stream:
             del self.streams[stream.peer]
             self.guard(self.protocol.on_closed, stream.peer)
 
     def hear_payload(self, stream: NetStream, payload: bytes) -> None:
-        """Hand one message to the protocol."""
+        """Decode one message and deliver it to the protocol."""
         if stream.is_heard:
             self.guard(self._hear, stream.peer, payload)
 
     def on_readable(self) -> None:
-        """Accept who waits."""
+        """Accept the pending connections."""
         while self.state is NodeState.ALIVE:
             try:
                 sock, _ = self.sock.accept()
@@ -143,7 +143,7 @@ class StreamNode(NetNode):
             self._accept(sock)
 
     async def pump(self) -> None:
-        """Do the same for ever, where the loop has no `add_reader` (proactor)."""
+        """Accept connections forever, on loops without `add_reader` (proactor)."""
         while await self.awake.wait():
             try:
                 sock, _ = await self.network.loop.sock_accept(self.sock)
@@ -188,13 +188,13 @@ class StreamNode(NetNode):
         try:
             await self.network.loop.connect_accepted_socket(lambda: stream, sock)
         except OSError:
-            pass  # whoever called is gone
+            pass  # the peer has disconnected
         except asyncio.CancelledError:
-            stream.connection_lost(None)  # uvloop closes it without a word
+            stream.connection_lost(None)  # uvloop closes it silently
             raise
 
     def _on_accept_error(self) -> None:
-        """Wait a little, for a full process stays readable and would spin."""
+        """Back off: out of sockets, the listener stays readable and would spin."""
         self.network.lack_socket(self)
         self._turn_away()
         self.network.wheel.add(OUT_OF_SOCKETS_S, self._listen_again)
@@ -210,7 +210,7 @@ class StreamNode(NetNode):
             self.network.start(self._open(to), f"{self.name} connects")
 
     async def _open(self, to: Address) -> None:
-        """Connect from our own host, so that the peer sees which node it is."""
+        """Connect from this node's own IP address, so the peer can identify it."""
         if not self.network.has_room():
             self.network.lack_socket(self)
             self.take(partial(self._on_refused, to))
@@ -222,12 +222,12 @@ class StreamNode(NetNode):
         except (OSError, TimeoutError) as error:
             if error.errno in (errno.EMFILE, errno.ENFILE):
                 self.network.lack_socket(self)
-            if stream.is_open:  # it was made, and the time was over just then
+            if stream.is_open:  # it connected just as the timeout expired
                 stream.connection_lost(None)
             else:
                 self.take(partial(self._on_refused, to))
         except asyncio.CancelledError:
-            stream.connection_lost(None)  # uvloop closes it without a word
+            stream.connection_lost(None)  # uvloop closes it silently
             raise
 
     async def _dial(self, stream: NetStream, to: Address) -> None:
@@ -278,7 +278,7 @@ class StreamNode(NetNode):
 
 
 class StreamContext(NetContext):
-    """The port on TCP."""
+    """The `Context` of a stream protocol on TCP."""
 
     __slots__ = ("_encode", "_sent")
 
@@ -288,7 +288,7 @@ class StreamContext(NetContext):
         self._sent = node.sent
 
     def send(self, to: Address, message: Any) -> None:
-        """Send one message on the stream to `to`; without one it is dropped."""
+        """Send one message on the stream to `to`; dropped if none is open."""
         node: Any = self._node
         data = self._encode(message)
         tally = self._sent[message.__class__]
@@ -316,14 +316,14 @@ class StreamContext(NetContext):
             stream.close()
 
 
-# One stream: TCP cut into messages, with bounded queues, and faults in order.
+# One stream: framed TCP with bounded queues and order-preserving fault injection.
 
 
 class Lane:
-    """One direction of a stream under faults: late, but whole and in order.
+    """One direction of a stream under faults: delayed, but lossless and ordered.
 
-    `wheel`: what wakes it. `deliver`: called with the bytes of each message in turn;
-    with None at the end.
+    `wheel` schedules the deliveries. `deliver` is called with each message's bytes in
+    order, and with None at the end of the stream.
     """
 
     def __init__(self, wheel: Wheel, deliver: Callable[[bytes | None], None]) -> None:
@@ -332,13 +332,13 @@ class Lane:
         self.waiting_bytes = 0
 
     def put(self, delay_s: float, data: bytes | None) -> None:
-        """Deliver `data` after `delay_s` seconds and after all that was put before."""
+        """Deliver `data` after `delay_s` seconds, and after all earlier data."""
         if delay_s <= 0 and not self._waiting:
             self._deliver(data)
             return
         self._waiting.append(data)
         self.waiting_bytes += len(data or b"")
-        # Whichever wake-up comes first releases the oldest: the order is kept.
+        # Each timer releases the oldest entry, which preserves the order.
         self._wheel.add(delay_s, self._release)
 
     def _release(self) -> None:
@@ -348,10 +348,10 @@ class Lane:
 
 
 class NetStream(asyncio.Protocol):
-    """One stream of one node.
+    """One node's end of a TCP connection.
 
-    The end that connected judges both directions, since only it knows the addresses
-    that both nodes listen at.
+    The connecting end applies the faults in both directions, since only it knows both
+    nodes' listening addresses.
     """
 
     def __init__(self, node: StreamNode, peer: Address | None) -> None:
@@ -360,13 +360,13 @@ class NetStream(asyncio.Protocol):
         self.peer: Address = peer or ("", 0)
         self.is_open = False  # may be written to
         self.gone = asyncio.Event()
-        self.is_heard = False  # what comes from it concerns the protocol
+        self.is_heard = False  # its data is delivered to the protocol
         self.framing = node.framing.start()
         self._transport: asyncio.Transport | None = None
         self._inbox = bytearray()
-        self._unsent: list[bytes] = []  # what this turn of the loop has to write
+        self._unsent: list[bytes] = []  # batched during this loop iteration
         self._unsent_bytes = 0
-        self._written = self._read = 0  # bytes given to the transport, and taken of it
+        self._written = self._read = 0  # bytes written to and read from the transport
         self._is_broken = False
         self.local: Address = ("", 0)
         self._asked_ns = time.time_ns()
@@ -375,7 +375,7 @@ class NetStream(asyncio.Protocol):
 
     @property
     def is_made(self) -> bool:
-        """Whether there has been a connection, which then owns its socket."""
+        """Whether a transport was created, which then owns the socket."""
         return self._transport is not None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -400,7 +400,7 @@ class NetStream(asyncio.Protocol):
             self.abort()
 
     def data_received(self, data: bytes) -> None:
-        """Cut what has come into messages."""
+        """Split the received bytes into messages."""
         self._read += len(data)
         if (tap := self.node.network.wire_tap) is not None:
             tap.read(self.peer, self.local, data)
@@ -416,7 +416,7 @@ class NetStream(asyncio.Protocol):
                 self._on_way(self._in, self.peer, self.node.me.address, payload)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Tell the node once, after everything that came before."""
+        """Notify the node once, after all earlier data was delivered."""
         if self.gone.is_set():
             return
         self.is_open = False
@@ -430,7 +430,7 @@ class NetStream(asyncio.Protocol):
         self._in.put(0.0, None)
 
     def send(self, data: bytes) -> None:
-        """Write one framed message; a peer that does not read loses the stream."""
+        """Write one framed message; abort the stream if the write queue is full."""
         transport = self._transport
         assert transport is not None
         waiting = self._unsent_bytes + self._out.waiting_bytes + len(data)
@@ -441,7 +441,7 @@ class NetStream(asyncio.Protocol):
             self._on_way(self._out, self.node.me.address, self.peer, data)
 
     def close(self) -> None:
-        """Close when everything written has gone."""
+        """Close the stream once all written data is sent."""
         if self.is_open:
             self.is_open = self.is_heard = False
             self._out.put(0.0, None)
@@ -453,7 +453,7 @@ class NetStream(asyncio.Protocol):
             self._transport.abort()
 
     def wire_count(self) -> WireCount:
-        """Return how many bytes left for the wire, and arrived from it, so far."""
+        """Return the bytes transmitted and received on the wire so far."""
         count, transport = self._carried(), self._transport
         if transport is not None and not self._is_broken:
             sock = transport.get_extra_info("socket")
@@ -463,7 +463,7 @@ class NetStream(asyncio.Protocol):
         return count
 
     def _carried(self) -> WireCount:
-        """Return the bytes written and read, all of which a whole stream carries."""
+        """Return the bytes written and read: the totals if the stream ends cleanly."""
         return WireCount(
             stream_sent=self._written,
             stream_received=self._read,
@@ -471,7 +471,7 @@ class NetStream(asyncio.Protocol):
         )
 
     def set_reading(self, is_reading: bool) -> None:
-        """Read, or leave what comes in the kernel."""
+        """Resume or pause reading; while paused, data stays in the kernel."""
         transport = self._transport
         if transport is not None and not transport.is_closing():
             (transport.resume_reading if is_reading else transport.pause_reading)()
@@ -495,7 +495,7 @@ class NetStream(asyncio.Protocol):
         self._unsent_bytes += len(data)
 
     def _flush(self) -> None:
-        """Write all that a turn of the loop has brought: one call of the system."""
+        """Write the data of this loop iteration with a single system call."""
         assert self._transport is not None
         if self._unsent and not self._transport.is_closing():
             data = b"".join(self._unsent)
@@ -521,14 +521,14 @@ class NetStream(asyncio.Protocol):
 # Nodes on datagrams and streams: a UDP socket and a TCP listener at one address.
 
 PORT_TRIES = 16
-"""Free UDP ports that are tried until TCP has the same one free as well."""
+"""Maximum attempts to find a port that is free for both UDP and TCP."""
 
 
 def both_sockets(listen: Address) -> tuple[socket.socket, socket.socket]:
     """Return a UDP and a listening TCP socket at one address; port 0 is any port.
 
-    Raises `TransportError` if one of the two is taken, or the address is not this
-    machine's.
+    Raises `TransportError` if one of the two is in use, or the address is not
+    local.
     """
     tries = PORT_TRIES if listen[1] == 0 else 1
     while True:
@@ -543,7 +543,7 @@ def both_sockets(listen: Address) -> tuple[socket.socket, socket.socket]:
 
 
 class StreamHalf(StreamNode):
-    """The streams of a node that has datagrams too: one state, one set of counters."""
+    """The TCP side of a `BothNode`, with which it shares state and counters."""
 
     __slots__ = ("_owner",)
 
@@ -558,7 +558,7 @@ class StreamHalf(StreamNode):
         self.fault_rng = owner.fault_rng
 
     def crash(self, error: BaseException) -> None:
-        """Report an error that came out of the protocol, and end the whole node."""
+        """Report an exception raised by the protocol, and kill the whole node."""
         self._owner.crash(error)
 
     def _hand_over(self, peer: Address, message: Any) -> None:
@@ -566,9 +566,9 @@ class StreamHalf(StreamNode):
 
 
 class BothNode(DatagramNode):
-    """One node that hears datagrams itself, and leaves its streams to its other half.
+    """A node that handles datagrams itself and delegates its streams to `half`.
 
-    `half`: its streams; it lives, pauses and ends with this node.
+    `half` is started, paused and terminated with this node.
     """
 
     __slots__ = ("half",)
@@ -586,15 +586,15 @@ class BothNode(DatagramNode):
         self.half = StreamHalf(self, socks[1], codec, framing)
 
     def open(self) -> None:
-        """Begin to hear; called once the protocol is there."""
+        """Start receiving; called once the protocol is attached."""
         super().open()
         self.half.protocol = self.protocol
         self.half.open()
 
     def wire_count(self) -> WireCount:
-        """Return what the node exchanged with the kernel, both ways of carrying."""
+        """Return the node's traffic with the kernel, on both transports."""
         count, half = super().wire_count(), self.half.wire_count()
-        # One set of tallies counts what goes either way.
+        # The tallies cover both transports, so subtract the streams' share.
         count.sent -= self.half.sums.sent_messages
         count.sent_bytes -= self.half.sums.sent_bytes
         count.received -= self.half.sums.heard_messages
@@ -620,7 +620,7 @@ class BothNode(DatagramNode):
 
 
 class BothContext(DatagramContext):
-    """The port on UDP, and on TCP by `send_stream`."""
+    """The `Context` of a protocol on UDP, with `send_stream` for TCP."""
 
     __slots__ = ("close", "connect", "send_stream")
 
