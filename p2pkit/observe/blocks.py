@@ -1,4 +1,4 @@
-"""The block tree of a whole network, which no single node sees: made of its events."""
+"""The block tree of a whole network, reconstructed from the events of its nodes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from p2pkit.core import Recent, Record
 from p2pkit.observe.frames import MAX_BLOCKS, MAX_NOTES, BlockFrame, Note
 
 EVENTS = frozenset({"BlockAccepted", "Reorganized"})
-"""By name: any protocol has a tree whose events look like those of `Bitcoin`."""
+"""Matched by name, so any protocol with events like those of `Bitcoin` has a tree."""
 
 
 class BlockTree:
@@ -25,13 +25,13 @@ class BlockTree:
         self.notes = Recent[tuple[str, str], Note](MAX_NOTES)
         self._ends: dict[int, tuple[str, int]] = {}  # hash and height, by lane
         self._numbers = count()
-        self._forgotten = 0  # up to this height blocks have made room
+        self._forgotten = 0  # blocks up to this height have been evicted
         for record in trace:
             if type(record.event).__name__ in EVENTS:
                 self.see(record)
 
     def see(self, record: Record) -> Note | None:
-        """Take in one of `EVENTS`; return what it adds to the time axis."""
+        """Process one of `EVENTS`; return the note it adds to the timeline."""
         event: Any = record.event
         if type(event).__name__ == "Reorganized":
             text = f"reorganization, {event.depth} deep"
@@ -64,7 +64,7 @@ class BlockTree:
         return next(lane for lane in count() if lane not in taken)
 
     def _note(self, block: str, at_s: float, text: str) -> Note | None:
-        """Note once what befalls many nodes."""
+        """Create a note only once, even if many nodes report the same event."""
         if (block, text) in self.notes:
             return None
         self.notes.put((block, text), note := Note(at_s, text, at_s))

@@ -1,4 +1,4 @@
-"""How a BitTorrent peer on sockets finds others: trackers and the Mainline DHT.
+"""BitTorrent peer discovery on real sockets: trackers and the Mainline DHT.
 
 Source: BEP 3 and 15 (announces over HTTP and UDP), BEP 27 (private torrents), BEP 5.
 """
@@ -26,16 +26,16 @@ from p2pkit.services.web_client import FAILURES, TIMEOUT_S, Unusable, cause
 MAX_TRACKERS, MAX_REPLY_BYTES = 200, 1 << 20
 
 AGAIN_S, LONGEST_S = 10.0, 3600.0
-"""The shortest and the longest time between two announces."""
+"""Minimum and maximum interval between announces."""
 
 GOODBYE_S = 3.0
-"""How long a peer that ends waits for its last announces."""
+"""Timeout for the final announces when a peer shuts down."""
 
 UNKNOWN_LEFT_BYTES = 1 << 14
-"""What is announced as missing until the size is known; 0 would mean a seeder."""
+"""The ``left`` value announced until the size is known; 0 would mean a seeder."""
 
 Report = Callable[[str, str, bool], object]
-"""Is called with a source, its problem (empty once it works), and if that lasts."""
+"""A callback taking a source, its problem ("" if none) and whether it persists."""
 
 
 @asynccontextmanager
@@ -60,7 +60,7 @@ async def announcing(
 
 
 class Announcer:
-    """One node's dealings with one tracker."""
+    """Announces one node to one tracker."""
 
     def __init__(self, url: str, node: NetNode, report: Report) -> None:
         self.url, self.node, self.peer = url, node, node.protocol
@@ -74,7 +74,7 @@ class Announcer:
         self._min_interval_s = 0.0
 
     async def run(self, turn: asyncio.Lock) -> None:
-        """Announce until canceled; after a failure, wait twice as long each time."""
+        """Announce until canceled, with exponential backoff after failures."""
         completed, retry_s = asyncio.Event(), AGAIN_S
         self.peer.complete.then(lambda _: completed.set())
         while True:
@@ -98,7 +98,7 @@ class Announcer:
                 retry_s = min(2 * retry_s, LONGEST_S)
 
     async def stop(self, running: asyncio.Task[None]) -> None:
-        """End `run`; send ``completed`` if that is still due, and ``stopped``."""
+        """Cancel `run`; send ``completed`` if it is still due, then ``stopped``."""
         try:
             async with asyncio.timeout(GOODBYE_S):
                 while not self._idle.is_set():  # `run` may begin the next at once
@@ -119,7 +119,7 @@ class Announcer:
         return "completed" if self._is_listed_as_leecher and has_fetched else ""
 
     async def _announce(self, event: str) -> float:
-        """Announce the torrent; return when to do so again, or 0 on failure."""
+        """Announce the torrent; return the delay until the next, or 0 on failure."""
         was_complete, replies, errors = self.peer.complete.done, [], []
         self._idle.clear()
         for name in self.peer.metadata.link.names:
@@ -129,7 +129,7 @@ class Announcer:
             except FAILURES as error:
                 errors.append(error)
         self._idle.set()
-        if not replies:  # of a hybrid's two names a tracker may know only one
+        if not replies:  # a tracker may know only one of a hybrid's two infohashes
             self._report(cause(errors[0]), isinstance(errors[0], Unusable))
             return 0.0
         self._is_listed, self._is_listed_as_leecher = True, not was_complete
@@ -192,7 +192,7 @@ class Announcer:
     async def _ask_by_udp(
         self, place: Address, name: bytes, event: str
     ) -> TrackerReply:
-        """Get a connection id and use it once: by the next time it has expired."""
+        """Announce over UDP with a new connection id, since the last has expired."""
         loop, host = asyncio.get_running_loop(), self.node.me.address[0]
         with datagram_socket((host, 0)) as sock:
             await loop.sock_connect(sock, place)
@@ -221,7 +221,7 @@ class Announcer:
 
 
 def _progress(node: NetNode) -> dict[str, int]:
-    """Return the bytes of content that a node has received, lacks and has sent."""
+    """Return a node's downloaded, remaining and uploaded content bytes."""
     left, exchange = UNKNOWN_LEFT_BYTES, node.protocol.exchange
     if exchange is not None:
         left = exchange.content.missing_bytes

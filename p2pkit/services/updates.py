@@ -1,4 +1,4 @@
-"""Packages on disk, and a mirror on HTTP from which pip and apt install them."""
+"""Package storage on disk, and an HTTP mirror that pip and apt install from."""
 
 from __future__ import annotations
 
@@ -28,17 +28,17 @@ from p2pkit.services.web import Streamed, text
 MAX_ABOUT_BYTES = 1 << 16
 
 WAIT_S = 0.02
-"""How often an answer looks whether its next block has come."""
+"""Interval at which a response polls for its next block."""
 
 
 class DiskStore(Store):
-    """Shared files stay where they are; fetched ones go to the folder `cache`."""
+    """A store that reads shared files in place and writes fetched ones to `cache`."""
 
     def __init__(self, cache: Path) -> None:
         self.cache, self.shared = cache, dict[bytes, Path]()
 
     def read(self, entry: Entry, index: int) -> bytes:
-        """Return a block as it is on disk now; nothing if its file is gone."""
+        """Read a block from disk; return empty bytes if its file is missing."""
         path = self.shared.get(entry.id, self.cache / entry.id.hex())
         with suppress(OSError), path.open("rb") as file:
             file.seek(index * block_bytes(entry.size))
@@ -46,7 +46,7 @@ class DiskStore(Store):
         return b""
 
     def write(self, entry: Entry, index: int, data: bytes) -> None:
-        """Keep a block, or raise `TransportError`."""
+        """Store a block, or raise `TransportError`."""
         path = self.cache / entry.id.hex()
         try:
             path.touch()
@@ -63,14 +63,14 @@ class DiskStore(Store):
 
 
 class Shelf:
-    """The packages below some folders; a file is read again only when it changes."""
+    """Scans folders for packages; a file is read again only when it changes."""
 
     def __init__(self, roots: Sequence[Path], warn: Callable[[str], None]) -> None:
         self.roots, self._warn = roots, warn
         self._read: dict[tuple[Path, int, int], Entry | None] = {}
 
     def scan(self) -> dict[Entry, Path]:
-        """Return the packages that are there now; of two with one name, the first."""
+        """Return the current packages; of several with one name, the first wins."""
         before, self._read = self._read, {}
         named: dict[str, tuple[Entry, Path]] = {}
         for path in self._paths():
@@ -106,7 +106,7 @@ class Shelf:
         return None
 
     def _about(self, path: Path) -> str:
-        """Return the control file of a .deb, or the Python that a wheel requires."""
+        """Return the control file of a .deb, or a wheel's Requires-Python."""
         try:
             if path.suffix == ".deb":
                 command = ["dpkg-deb", "--field", str(path.absolute())]
@@ -136,7 +136,7 @@ def _requires_python(path: Path) -> str:
 
 
 def write_private(path: Path, data: bytes) -> None:
-    """Write a file whole or not at all, for its owner alone."""
+    """Write a file atomically, accessible only to its owner."""
     part = path.with_suffix(".part")
     with open(part, "wb", opener=partial(os.open, mode=0o600)) as file:
         file.write(data)
@@ -146,7 +146,7 @@ def write_private(path: Path, data: bytes) -> None:
 
 
 class Mirror:
-    """Answers pip below ``/simple/``, and apt as a flat repository."""
+    """Serves a pip index under ``/simple/`` and a flat apt repository."""
 
     def __init__(self, node: NetNode, warn: Callable[[str], None]) -> None:
         self.network, self._warn = node.network, warn
@@ -155,7 +155,7 @@ class Mirror:
         self._disputed = Recent[str, None](1 << 14)
 
     async def answer(self, request: Request) -> Response | Streamed:
-        """Return what pip or apt asks for."""
+        """Respond to an HTTP request from pip or apt."""
         match [one for one in request.path.split("/") if one not in ("", ".")]:
             case []:
                 names = [one.name for one in await self._entries()]
@@ -172,7 +172,7 @@ class Mirror:
         return text(404, "pip's index is /simple/, and apt's repository is / with ./")
 
     async def _entries(self) -> list[Entry]:
-        """Return what there is now; a node that is joining does that first."""
+        """Wait for a pending join, refresh, and return the available packages."""
         node, trust, patience_s = (
             self.node,
             self.depot.trust,
@@ -213,7 +213,7 @@ class Mirror:
         )
 
     async def _file(self, name: str) -> Response | Streamed:
-        """Send a file as its blocks come: a client gives up on a long silence."""
+        """Stream a file as its blocks arrive, so the client does not time out."""
         if name not in self.depot.trust.files:
             await self._entries()
         try:
@@ -237,7 +237,7 @@ class Mirror:
             for at in range(start - start % size, end, size):
                 yield (await block(at // size))[max(0, start - at) : end - at]
 
-        await block(0)  # while an error can still be told in a sentence
+        await block(0)  # fail early, while an error response can still be sent
         return Streamed(
             read, entry.size, (("Content-Type", "application/octet-stream"),)
         )

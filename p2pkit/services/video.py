@@ -1,6 +1,6 @@
-"""Video on demand: the files of a torrent on HTTP, while the swarm still fetches them.
+"""Video on demand: serve a torrent's files over HTTP while they are downloading.
 
-Where a player reads is a playhead. Only pieces whose hash was right are sent.
+Each player's read position is a playhead. Only hash-verified pieces are sent.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from p2pkit.protocols.http import Request, Response
 from p2pkit.services.web import Streamed, text
 
 PIECE_S = 120.0
-"""How long a player's connection is kept while its next piece does not come."""
+"""Maximum time that a player's connection waits for its next piece."""
 
 PART_BYTES = 1 << 18
 
 
 class Videos:
-    """Answers players from a node that takes part in a torrent."""
+    """Serves a node's torrent to media players over HTTP."""
 
     def __init__(self, node: BitTorrent) -> None:
         assert node.exchange is not None
@@ -40,12 +40,12 @@ class Videos:
         self._came = asyncio.Event()
 
     def on_piece(self) -> None:
-        """Wake those who wait for a piece."""
+        """Wake the readers that are waiting for a piece."""
         self._came.set()
         self._came = asyncio.Event()
 
     async def answer(self, request: Request) -> Response | Streamed:
-        """Return a file, or the list of them."""
+        """Respond with a file, or with the list of files."""
         if request.path == "/":
             links = (f'<p><a href="{quote(x)}">{escape(x[1:])}</a>' for x in self.files)
             page = f"<!doctype html><title>p2pkit</title>{''.join(links)}".encode()
@@ -55,7 +55,7 @@ class Videos:
         offset, length = self.files[request.path]
         kind = mimetypes.guess_type(request.path)[0] or ""
         if not kind.startswith(("video/", "audio/", "image/")) or "xml" in kind:
-            kind = "application/octet-stream"  # a stranger's page is not run here
+            kind = "application/octet-stream"  # never render an untrusted page
         return Streamed(partial(self._read, offset), length, (("Content-Type", kind),))
 
     async def _read(
@@ -77,7 +77,7 @@ class Videos:
             self._seek()
 
     def _seek(self) -> None:
-        # The newest first: after a jump, the old reader may not have hung up yet.
+        # Newest first: after a seek, the old reader may not have disconnected yet.
         self.node.seek(*reversed(self._playheads.values()))
 
     async def _wait_for(self, index: int) -> None:

@@ -1,6 +1,6 @@
-"""A node's web server, for programs beside it: a player, pip, apt, a browser.
+"""A node's web server for local programs: media players, pip, apt and browsers.
 
-It runs in the node's own event loop, so an answer may call the protocol and wait for
+It runs in the node's own event loop, so a handler may call the protocol and wait for
 its operations. h11 does the parsing. Only GET and HEAD are served, and pages from
 other loopback origins may read the responses (CORS).
 """
@@ -30,11 +30,11 @@ LOCAL_ORIGIN = re.compile(r"https?://(localhost|127(\.\d+){3}|\[::1\])(:\d+)?")
 
 @dataclass(frozen=True)
 class Streamed:
-    """An answer whose body is made while it is sent.
+    """A response whose body is generated while it is sent.
 
-    ``read(start, end)`` yields the bytes of that range. Where the `size` is not known
-    there are no ranges: it is called with zeros, and yields everything. If it raises a
-    `P2PError` the connection is cut, so that no client takes a part for the whole.
+    ``read(start, end)`` yields the bytes of that range. If `size` is unknown, ranges
+    are unsupported: it is called with zeros, and yields everything. If it raises a
+    `P2PError` the connection is aborted, so that the client detects the truncation.
     """
 
     read: Callable[[int, int], AsyncGenerator[bytes, None]]
@@ -47,7 +47,7 @@ Answer = Callable[[Request], Awaitable[Response | Streamed]]
 
 
 def text(status: int, sentence: str) -> Response:
-    """Return an answer that is one sentence."""
+    """Return a plain-text response with a one-line message."""
     kind = ("Content-Type", "text/plain; charset=utf-8")
     return Response(status, f"{sentence}\n".encode(), (kind,))
 
@@ -87,7 +87,7 @@ async def serving(listen: Address, answer: Answer) -> AsyncIterator[Address]:
 async def _talk(
     reader: asyncio.StreamReader, writer: asyncio.StreamWriter, answer: Answer
 ) -> None:
-    """Answer one client's requests in turn, until one of us hangs up."""
+    """Serve one client's requests in order, until either side disconnects."""
     http = h11.Connection(h11.SERVER)
     with suppress(ConnectionError, TimeoutError, P2PError, h11.RemoteProtocolError):
         while request := await _next_request(http, reader):
@@ -133,7 +133,7 @@ async def _answer(request: Request, answer: Answer) -> Response | Streamed:
 
 
 def _cors(request: Request) -> Headers:
-    """Return the headers that let only pages of this machine read a reply."""
+    """Return CORS headers that allow only loopback origins to read a response."""
     origin = request.header("origin")
     if not LOCAL_ORIGIN.fullmatch(origin):
         return ()
@@ -153,7 +153,7 @@ def _is_cached(request: Request, response: Response | Streamed) -> bool:
 async def _events(
     request: Request, response: Response | Streamed
 ) -> AsyncGenerator[h11.Event, None]:
-    """Yield the head of an answer, and as much of its body as was asked for."""
+    """Yield the h11 events of a response: its head and the requested body range."""
     size = len(response.body) if isinstance(response, Response) else response.size
     status, headers, start, end = response.status, [*response.headers], 0, size or 0
     headers += [*_cors(request), ("Vary", "Origin")]
@@ -161,7 +161,7 @@ async def _events(
         status, size, end = HTTPStatus.NOT_MODIFIED, None, 0
     if size is not None and status == HTTPStatus.OK:
         headers.append(("Accept-Ranges", "bytes"))
-        # A range on a condition may be of another version: the whole is always right.
+        # With If-Range the client may hold another version; the full body is safe.
         if size and request.header("range") and not request.header("if-range"):
             start, end = read_range(request.header("range"), size) or (0, 0)
             status, part = (206, f"{start}-{end - 1}") if end else (416, "*")

@@ -1,4 +1,4 @@
-"""A small HTTP client for trackers and web seeds; it stays on loopback unless told."""
+"""A small HTTP client for trackers and web seeds, limited to loopback by default."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ from p2pkit.net.node import NetNode
 TIMEOUT_S, MAX_HEAD_BYTES, MAX_REDIRECTS = 15.0, 1 << 20, 5
 
 FAILURES = (P2PError, OSError, EOFError)
-"""What a request may raise; a timeout is an `OSError`."""
+"""The exceptions that a request may raise; a timeout is an `OSError`."""
 
 
 class Unusable(TransportError):
-    """A server refuses, or may not be asked: trying again will not help soon."""
+    """A server refused the request or is not allowed; retrying soon will not help."""
 
 
 class Response(NamedTuple):
-    """The status and head of a reply, and the stream that its body comes on."""
+    """The status and head of a response, and the stream that carries its body."""
 
     status: int
     head: str
@@ -36,7 +36,7 @@ class Response(NamedTuple):
         return found[1].strip() if found else ""
 
     def require_ok(self) -> None:
-        """Raise unless the status is one of success."""
+        """Raise unless the status is 2xx."""
         if not 200 <= self.status < 300:
             is_lasting = 400 <= self.status < 500 and self.status not in (408, 429)
             reason = "HTTP " + self.head.partition("\r\n")[0].partition(" ")[2][:60]
@@ -49,7 +49,7 @@ async def get(url: str, node: NetNode, headers: str = "") -> Response:
         scheme, place, path = parts(
             url, ("http", "https"), outside=node.network.outside
         )
-        # On loopback a tracker lists a peer at the address that its request is from.
+        # On loopback a tracker lists a peer at its request's source address.
         is_same = (":" in place[0]) == (":" in node.me.address[0])
         reader, writer = await asyncio.open_connection(
             *place, ssl=scheme == "https" or None, limit=MAX_HEAD_BYTES,
@@ -80,7 +80,7 @@ async def get(url: str, node: NetNode, headers: str = "") -> Response:
 def parts(
     url: str, schemes: tuple[str, ...], *, outside: bool
 ) -> tuple[str, Address, str]:
-    """Return the scheme, address and target of a URL; `Unusable` if it is not asked."""
+    """Split a URL into scheme, address and target; raise `Unusable` if disallowed."""
     try:
         split = urlsplit(url)
         host, port = (split.hostname or "").encode("idna").decode(), split.port

@@ -20,8 +20,8 @@ from p2pkit.services.trackers import AGAIN_S, Report
 from p2pkit.services.web_client import FAILURES, TIMEOUT_S, Unusable, cause
 
 MAX_AHEAD, MAX_SKIPPED_BYTES = 8, 1 << 18
-"""Blocks requested and pieces suggested ahead; bytes that are read and discarded rather
-than sending a new request."""
+"""Maximum blocks requested and pieces suggested ahead; maximum bytes read and discarded
+to avoid a new request."""
 
 
 class WebSeed:
@@ -35,13 +35,13 @@ class WebSeed:
         self.url, self.node, self.metainfo = url, node, metainfo
         self._peer_id = b"-PKWEB-" + sha256(url.encode()).digest()[:13]
         self._files = FileStore(metainfo.files, Path(metainfo.name))
-        self._at = (-1, 0)  # the file that comes now, and how far it is
-        self._suggested = 0  # all pieces before this one, as far back as it matters
+        self._at = (-1, 0)  # the file being streamed, and the offset in it
+        self._suggested = 0  # recent pieces before this index have been suggested
         self._reader: asyncio.StreamReader | None = None
         self._writer: asyncio.StreamWriter | None = None
 
     async def serve(self, report: Report) -> None:
-        """Serve blocks until the node has all; report each failure and try again."""
+        """Serve blocks until the download completes; report failures and retry."""
         source, (host, port) = f"web seed {self.url}", self.node.me.address
         near = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)
         while not self.node.protocol.complete.done:
@@ -82,15 +82,15 @@ class WebSeed:
                 await writer.drain()
 
     def _ahead(self, index: int) -> Iterator[m.SuggestPiece]:
-        """Yield what to suggest after a piece was asked for: those that follow."""
+        """Yield suggestions for the pieces that follow a requested piece."""
         begin, end = self._suggested, index + 1 + MAX_AHEAD
-        if not begin - 2 * MAX_AHEAD <= index < begin:  # it has gone on elsewhere
+        if not begin - 2 * MAX_AHEAD <= index < begin:  # the node jumped elsewhere
             begin = index + 1
         self._suggested = min(max(begin, end), self.metainfo.count)
         yield from map(m.SuggestPiece, range(begin, self._suggested))
 
     async def _block(self, asked: m.Request) -> bytes:
-        """Return a block, from as many files as it goes over."""
+        """Fetch a block, which may span several files."""
         at, found = asked.index * self.metainfo.piece_length + asked.begin, b""
         for index, start, length in self._files.spans(at, asked.length):
             if self.metainfo.files[index].is_padding:
@@ -108,7 +108,7 @@ class WebSeed:
         return found
 
     async def _open(self, index: int, start: int) -> int:
-        """Ask for a file from a place on; return how much comes before that."""
+        """Request a file from an offset; return how many leading bytes to skip."""
         self._hang_up()
         path, url = self.metainfo.files[index].path, self.url
         if path or url.endswith("/"):

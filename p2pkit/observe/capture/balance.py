@@ -1,8 +1,8 @@
-"""The balance of a capture: what the kernel saw, what was kept, what nodes counted.
+"""Packet accounting for a capture: kernel, file and node counters compared.
 
-A capture that lost packets looks like any other. So each one is weighed against two
-counts that do not depend on it: the kernel's own, and those of the nodes. All are
-taken while the nodes stand still, so they agree to the packet.
+A capture that lost packets looks like any other. So each one is checked against two
+independent counts: the kernel's and the nodes'. All are read while the nodes are
+paused, so they match exactly.
 """
 
 from __future__ import annotations
@@ -16,41 +16,39 @@ from p2pkit.observe.capture.recording import Report
 
 
 class Balance(msgspec.Struct, frozen=True, kw_only=True):
-    """Packets and datagrams of one capture, counted by everybody who saw them."""
+    """The packet counts of one capture, from the kernel, the file and the nodes."""
 
-    # Packets that came to the capture, those among them that found it full, and how
-    # often it was full
+    # Packets that reached the capture, those dropped because its buffer was full, and
+    # how often it was full
     seen: int = 0
     dropped: int = 0
     freezes: int = 0
-    # Packets that came but could not be kept: a full disk, or the limit
+    # Packets captured but not saved, due to a full disk or the size limit
     unsaved: int = 0
     kept: int = 0  # packets in the file
-    trouble: str = ""  # what befell the capture, as a sentence; empty if nothing did
-    # Datagrams that nodes handed to the kernel, and their payload; of nodes that could
-    # be asked
+    trouble: str = ""  # error message; empty if the capture had no problem
+    # Datagrams and payload bytes that the reachable nodes passed to the kernel
     sent: int = 0
     sent_bytes: int = 0
-    from_nodes: int = 0  # datagrams in the file that come from their addresses
-    # What became of datagrams to nodes: taken by the node; dropped because its socket
-    # was full; more of them in its socket at the end than at the beginning. Of nodes
-    # that were there all the time, or have come and stayed
+    from_nodes: int = 0  # datagrams in the file sent from their addresses
+    # Datagrams to nodes: received; dropped by a full socket buffer; net growth of the
+    # socket queue during the capture. Counts only nodes that ran throughout, or that
+    # joined and stayed
     received: int = 0
     socket_drops: int = 0
     in_flight: int = 0
-    to_nodes: int = 0  # datagrams in the file that go to their addresses
+    to_nodes: int = 0  # datagrams in the file sent to their addresses
     to_absent: int = 0  # datagrams in the file to all other nodes
-    # Bytes of streams that nodes gave to the wire, and that reached them from it
+    # Stream bytes that nodes sent and received
     stream_sent: int = 0
     stream_received: int = 0
-    # Bytes of the same streams in the file, each counted once however often it was sent
+    # Bytes of the same streams in the file, not counting retransmissions
     stream_from_nodes: int = 0
     stream_to_nodes: int = 0
-    broken: int = 0  # streams that broke, so that what was under way is not known
-    # How many nodes could be asked what they counted; 0 also where there is no cluster,
-    # as in a capture of ports
+    broken: int = 0  # aborted streams, whose in-flight bytes are unknown
+    # Number of nodes that reported their counters; 0 in a capture without a cluster
     asked: int = 0
-    # Nodes that could not be asked: their process was gone, paused or busy
+    # Nodes that did not report: their process had exited, or was paused or busy
     unasked: list[str] = []
 
     @property
@@ -62,23 +60,23 @@ class Balance(msgspec.Struct, frozen=True, kw_only=True):
     def missing(self) -> int:
         """Datagrams that nodes sent and that are not in the file.
 
-        Below 0 if packets bear the address of a node that did not send them.
+        Negative if packets carry the source address of a node that did not send them.
         """
         return self.sent - self.from_nodes
 
     @property
     def unheard(self) -> int:
-        """Datagrams to nodes in the file of which nobody knows what became.
+        """Datagrams to nodes that are in the file but otherwise unaccounted for.
 
-        Below 0 if nodes received what is not in the file.
+        Negative if nodes received datagrams that are not in the file.
         """
         return self.to_nodes - self.received - self.socket_drops - self.in_flight
 
     @property
     def closes(self) -> bool:
-        """Whether every packet is accounted for, be it in the file or lost.
+        """Whether every packet is accounted for, as either saved or lost.
 
-        By those nodes that could be asked; where none could, nobody can tell.
+        Based on the nodes that reported their counters; False if none did.
         """
         return (
             self.asked > 0
@@ -143,11 +141,11 @@ def weigh(
     after: Mapping[str, WireCount],
     names: set[str],
 ) -> Balance:
-    """Return the balance of a capture.
+    """Compute the balance of a capture.
 
-    `report`: what became of it, and what stands in its file. `before`, `after`: what
-    nodes counted when it began and when it ended, by name; without those that could not
-    be asked. `names`: all nodes; none if nobody knows them.
+    `report`: the capture's outcome and file contents. `before`, `after`: the counters
+    of reachable nodes at its start and end, by name. `names`: all node names; empty if
+    unknown.
     """
     census = report.census
     asked = [name for name in after if name in before]
@@ -180,7 +178,7 @@ def weigh(
 
 
 def _is_steady(before: WireCount, after: WireCount) -> bool:
-    """Whether a node was there whenever somebody could send to it."""
-    has_come = before.lives == 0 and after.lives == 1  # nobody knew it before
+    """Return whether a node was up whenever a peer could have sent to it."""
+    has_come = before.lives == 0 and after.lives == 1  # no peer knew it before
     stayed = before.is_there and before.lives == after.lives
     return after.is_there and (has_come or stayed)

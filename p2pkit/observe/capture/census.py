@@ -1,7 +1,7 @@
-"""A census of packets: which node each came from and went to, and how many.
+"""Packet counts by source and destination node.
 
-Packets are told apart by a few bytes of their headers alone, and each flow is looked
-into once; so a million packets cost seconds.
+Packets are classified by a few header bytes, and each flow is parsed only once, so a
+million packets take seconds.
 """
 
 from __future__ import annotations
@@ -23,47 +23,46 @@ _LATER_FRAGMENT = 0x1FFF
 PLAIN_HEADER = 0x45
 """First byte of an IPv4 header without options."""
 MAX_FLOWS = 100_000
-"""Flows that are remembered at a time; then they are added up and met again."""
+"""Maximum flows cached; beyond it their counts are summed and the cache is cleared."""
 
-_TCP = struct.Struct("!4xIIBB")  # behind the ports: number, -, offset, flags
+_TCP = struct.Struct("!4xIIBB")  # after the ports: seq, ack, offset, flags
 _FIN, _SYN, _RST, _ACK = 0x01, 0x02, 0x04, 0x10
 _NUMBERS, _HALF = 0xFFFF_FFFF, 1 << 31
 
 
 class Census(msgspec.Struct):
-    """How many packets were found, and of whom."""
+    """Packet counts, in total and per node."""
 
-    packets: int = 0  # all that were found
-    # UDP datagrams by the node that they came from, and that they went to; a datagram
-    # in several fragments counts once
+    packets: int = 0  # total
+    # UDP datagrams by source and by destination node; a fragmented one counts once
     sent: dict[str, int] = {}
     received: dict[str, int] = {}
-    # Bytes of TCP streams by the node that they came from, and that they went to; what
-    # was sent again counts once. What came to an end that was closed already, so that
-    # the system refused it, went to nobody.
+    # TCP stream bytes by source and by destination node; retransmissions count once.
+    # Bytes that the kernel refused because the receiving socket was already closed do
+    # not count as received.
     stream_sent: dict[str, int] = {}
     stream_received: dict[str, int] = {}
-    others: int = 0  # packets that are no node's: ICMP, later fragments, strangers'
-    # Times of the first packet and of the last; 0 if there is none
+    others: int = 0  # packets of no node: ICMP, later fragments, other programs
+    # Timestamps of the first and last packet; 0 if there is none
     first_ns: int = 0
     last_ns: int = 0
 
 
 class Names(NamedTuple):
-    """Who is who."""
+    """Node names by address."""
 
-    nodes: Mapping[Address, str] = {}  # names of nodes by where they listen
-    # Names of nodes by the ports from which they opened streams
+    nodes: Mapping[Address, str] = {}  # by listen address
+    # By the local address of a stream that the node opened
     ends: Mapping[Address, str] = {}
 
 
 class StreamNames:
-    """Tells whose end of a stream an address is."""
+    """Resolves a stream endpoint's address to a node name."""
 
     def __init__(self, names: Names) -> None:
         hosts = Counter(host for host, _ in names.nodes)
-        # A node with an address of its own opens streams from any port of it; from
-        # 127.0.0.1 everybody does.
+        # A node with a unique host address opens streams from any port on it; 127.0.0.1
+        # is shared by all.
         self._hosts = {
             host: name
             for (host, _), name in names.nodes.items()
@@ -72,12 +71,12 @@ class StreamNames:
         self._ports = {**names.ends, **names.nodes}
 
     def of(self, end: Address) -> str:
-        """Return the node's name; empty for a stranger."""
+        """Return the node's name, or "" for an unknown address."""
         return self._ports.get(end) or self._hosts.get(end[0], "")
 
 
 class Flow:
-    """All packets that go from one address to another in the same way."""
+    """The packets that share a source, a destination and a transport protocol."""
 
     __slots__ = ("ending", "packets", "source", "stream", "target")
 
@@ -96,22 +95,22 @@ class Flow:
 class StreamBytes:
     """Counts the bytes of one direction of a TCP stream by their sequence numbers.
 
-    `bytes`, `refused`: bytes that were sent, and those among them that nobody took.
-    `back`: the other direction, once it was met.
+    `bytes`, `refused`: bytes sent, and those of them that the receiver rejected.
+    `back`: the other direction, once it has been seen.
     """
 
     __slots__ = ("acknowledged", "back", "bytes", "next", "refused")
 
     def __init__(self) -> None:
         self.bytes = self.refused = 0
-        self.next: int | None = None  # the number of the byte that would be new
-        self.acknowledged: int | None = None  # what the other direction waits for
+        self.next: int | None = None  # the next new sequence number
+        self.acknowledged: int | None = None  # the last ack number sent
         self.back: StreamBytes | None = None
 
     def take(self, data: bytes) -> None:
         tcp = 14 + (data[14] & 15) * 4
         number, acknowledged, offset, flags = _TCP.unpack_from(data, tcp)
-        if flags & _RST:  # its number may be anything
+        if flags & _RST:  # its sequence number is arbitrary
             if not flags & _ACK and self.back is not None:
                 self.back.refuse(self.acknowledged)
             return
@@ -124,17 +123,17 @@ class StreamBytes:
             self.next = number
         (total,) = struct.unpack_from("!H", data, 16)
         end = number + total + 14 - tcp - (offset >> 4) * 4
-        new = ((end - self.next + _HALF) & _NUMBERS) - _HALF  # numbers go round
+        new = ((end - self.next + _HALF) & _NUMBERS) - _HALF  # modulo 2**32
         if new > 0:
             self.bytes += new
-        if new >= 0:  # an ending has a number of its own
+        if new >= 0:  # a FIN consumes one sequence number
             self.next = (end + (flags & _FIN)) & _NUMBERS
 
     def refuse(self, acknowledged: int | None) -> None:
-        """Note that the system of the other end took what it acknowledged, no more.
+        """Count the bytes beyond the receiver's last acknowledgment as refused.
 
-        A reset that acknowledges nothing is how it answers what comes to an end that
-        was closed: RFC 9293, 3.5.2.
+        A kernel answers data for a closed socket with a RST without ACK: RFC 9293,
+        3.5.2.
         """
         if self.next is not None and acknowledged is not None:
             left = (self.next - acknowledged) & _NUMBERS
@@ -142,10 +141,7 @@ class StreamBytes:
 
 
 class Flows:
-    """Tells packets apart, names them and counts them.
-
-    `names`: who is who.
-    """
+    """Classifies packets into flows, labels them with `names`, and counts them."""
 
     def __init__(self, names: Names) -> None:
         self._nodes = names.nodes
@@ -156,8 +152,8 @@ class Flows:
         self._census = Census()
 
     def ending(self, at_ns: int, data: bytes) -> bytes:
-        """Count a packet; return the comment that names both ends, as an option."""
-        # Kind, protocol, fragment, addresses and ports: what tells flows apart.
+        """Count a packet; return a pcapng comment option naming both endpoints."""
+        # The flow key: EtherType, protocol, fragment field, addresses and ports.
         key = data[12:15] + data[20:24] + data[26:38]
         flow = self._flows.get(key) or self._meet(key, data)
         flow.packets += 1
@@ -168,7 +164,7 @@ class Flows:
         return flow.ending
 
     def census(self) -> Census:
-        """Return what was counted so far."""
+        """Return the counts so far."""
         self._fold()
         return self._census
 
@@ -176,7 +172,7 @@ class Flows:
         ends = ends_of(data)
         if ends is None:
             return self._others
-        # With options in the IP header the ports lie further on than the key.
+        # IP options push the ports beyond the bytes in the key.
         where: Hashable = key if data[14] == PLAIN_HEADER else ends
         if where not in self._flows:
             if len(self._flows) >= MAX_FLOWS:
@@ -233,8 +229,7 @@ def _add(counts: dict[str, int], name: str, number: int) -> None:
 def ends_of(data: bytes) -> tuple[int, Address, Address] | None:
     """Return protocol, source and target of a frame with UDP or TCP over IPv4.
 
-    Returns tuple of int, Address, Address, or None: none for any other frame, for a
-    later fragment, and for one that was cut.
+    Returns None for any other frame, a later fragment, or a truncated frame.
     """
     if data[12:14] != IPV4 or len(data) < 38:
         return None

@@ -1,7 +1,7 @@
-"""Dumpcap: the capture program of Wireshark, where it has rights that we lack.
+"""Capture with Wireshark's dumpcap, for when it has privileges that p2pkit lacks.
 
-It writes a file of its own; `DumpcapRecording` turns that into one like all others,
-with the names of nodes and with nothing from before or after.
+Dumpcap writes a temporary file; `DumpcapRecording` converts it to the usual format,
+adding node names and dropping packets from before the start and after the stop.
 """
 
 from __future__ import annotations
@@ -25,31 +25,32 @@ from p2pkit.observe.capture.census import Flows, Names
 from p2pkit.observe.capture.recording import Report, finish
 
 START_S = 10.0
-"""How long it may take to begin; it takes a tenth of a second."""
+"""Timeout for dumpcap to start; it usually takes 0.1 s."""
 
 BUFFER_MB = 64
-"""What the kernel may hold for it: as much as for a ring of ours."""
+"""Size of dumpcap's kernel buffer, the same as that of p2pkit's own ring."""
 
 MARK_S = 10.0
-"""How long its file may take to show what was sent last; it writes twice a second."""
+"""Timeout for the end marker to reach the file; dumpcap flushes twice a second."""
 
 LOOK_S = 0.05
-"""Time between two looks into its file: nothing tells when it has written."""
+"""Interval between polls of dumpcap's file, since it does not signal writes."""
 
 END_S = 10.0
-"""How long it may take to end; it takes a tenth of a second."""
+"""Timeout for dumpcap to exit; it usually takes 0.1 s."""
 
 _COUNTS = re.compile(r"received/dropped on interface .*: (\d+)/(\d+)")
 
 
 class DumpcapRecording:
-    """Packets of loopback that dumpcap takes.
+    """A capture of the loopback interface, made by dumpcap.
 
-    `path`: a file that begins with its section and its interface. `program`: which
-    packets, in the language of libpcap. `mark_to`: an address that the program takes
-    and that nobody listens at. What is sent there last shows that everything before it
-    was written. `limit_bytes`: how long dumpcap's own file may get; then it ends.
-    Raises `CaptureError` if it is not installed, or may not capture.
+    `path`: a file that already has its section and interface blocks. `program`: a
+    libpcap filter. `mark_to`: an unused address that matches the filter; a marker sent
+    there at the end shows that all earlier packets were written. `limit_bytes`: the
+    size of its temporary file at which dumpcap exits.
+
+    Raises `CaptureError` if dumpcap is not installed or lacks permission.
     """
 
     def __init__(
@@ -113,7 +114,7 @@ class DumpcapRecording:
         )
 
     def close(self) -> None:
-        """End dumpcap, and remove its own file."""
+        """Kill dumpcap, and remove its temporary file."""
         self._process.kill()
         self._process.wait()
         if self._process.stderr is not None:
@@ -122,7 +123,7 @@ class DumpcapRecording:
             self._raw.unlink()
 
     def _last_words(self) -> str:
-        """End dumpcap, by force if it does not hear; return what it says then."""
+        """Interrupt dumpcap, killing it after a timeout; return its stderr."""
         self._process.send_signal(signal.SIGINT)
         try:
             return self._process.communicate(timeout=END_S)[1]
@@ -132,7 +133,7 @@ class DumpcapRecording:
 
     def _wait_until_begun(self) -> None:
         assert self._process.stderr is not None
-        words = self._process.stderr.fileno()  # what a buffer holds, select cannot see
+        words = self._process.stderr.fileno()  # select cannot see buffered data
         said, deadline_s = b"", time.monotonic() + START_S
         while b"File:" not in said:
             left_s = max(0.0, deadline_s - time.monotonic())
@@ -143,7 +144,7 @@ class DumpcapRecording:
             said += more
 
     def _mark(self) -> bool:
-        """Send a mark, and wait until dumpcap has written it; whether it has."""
+        """Send an end marker; return whether dumpcap writes it in time."""
         mark, deadline_s = secrets.token_bytes(16), time.monotonic() + MARK_S
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
             sock.sendto(mark, self._mark_to)
@@ -183,7 +184,7 @@ def _refusal(said: str) -> str:
 
 
 def _tail(path: Path) -> bytes:
-    """Return the last bytes of a file: a mark is the last that comes."""
+    """Return the last bytes of a file, where the end marker would be."""
     try:
         with path.open("rb") as file:
             file.seek(max(0, path.stat().st_size - (1 << 16)))

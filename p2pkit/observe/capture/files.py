@@ -1,8 +1,9 @@
-"""Files: where each packet of a capture lies, and when it was taken.
+"""Index pcap and pcapng files: the offset and timestamp of each packet.
 
-A file is mapped, never copied: a record is an offset into it. So a million packets are
-opened in a third of a second, and one of them is looked at without the others. Only
-what is packed has to be unpacked first.
+A file is memory-mapped, never copied: a record is an offset into it. So a million
+packets open in a third of a second, and each can be read without the others. Only a
+compressed file has to be decompressed first.
+
 Source: draft-ietf-opsawg-pcap and draft-ietf-opsawg-pcapng, "PCAP Next Generation
 Capture File Format". Read next: ``stretches.py``.
 """
@@ -34,10 +35,10 @@ Ints = NDArray[np.int64]
 Mask = NDArray[np.bool_]
 
 MOST_BYTES = 1 << 18
-"""Longest packet taken: what libpcap allows; a record that claims more is damaged."""
+"""Maximum packet length, as in libpcap; a record that claims more is damaged."""
 
 CHUNK = 1 << 13
-"""Packets that are looked at together: some megabyte of them."""
+"""Number of packets processed together, a few megabytes in total."""
 
 
 @dataclass(frozen=True)
@@ -47,13 +48,13 @@ class Records:
     data: Bytes  # the whole file, mapped
     start: Ints  # offset of each packet's first byte in `data`
     stored: Ints  # bytes of each packet that the file holds
-    # Bytes that it had on the wire; more than `stored` where a capture cut it short
+    # Original length on the wire; exceeds `stored` if the capture truncated it
     wire: Ints
-    at_ns: Ints  # when it was taken, in nanoseconds since 1970
+    at_ns: Ints  # capture time, in nanoseconds since 1970
     link: Ints  # link type of each packet, such as 1 for Ethernet
-    # Names of hosts that the file itself gives, by numeric host
+    # Host names from the file's name resolution blocks, by IP address
     names: dict[str, str] = field(default_factory=dict)
-    damage: str = ""  # what could not be read, as a sentence; empty if everything could
+    damage: str = ""  # error message for any unreadable part; empty if there is none
 
     def __len__(self) -> int:
         return len(self.start)
@@ -70,30 +71,29 @@ class Records:
 
 
 def chunks(count: int) -> Iterator[slice]:
-    """Yield slices that cover `count` packets, few enough that caches hold them.
+    """Yield slices that cover `count` packets, each small enough for the CPU cache.
 
-    Every question about a packet then finds its bytes near at hand; asked of a whole
-    large file at once, each would fetch them from memory again.
+    Successive array operations on a chunk then hit the cache; on a whole large file,
+    each would reload the bytes from memory.
     """
     for first in range(0, max(count, 1), CHUNK):
         yield slice(first, min(first + CHUNK, count))
 
 
 def ints(values: object) -> Ints:
-    """Return whole numbers as an array of int64."""
+    """Return integers as an int64 array."""
     return np.asarray(values, dtype=np.int64)
 
 
 def read_records(path: str | os.PathLike[str], most_rings: int = 0) -> Records:
-    """Find the packets of a capture file: pcap or pcapng, of any byte order.
+    """Index the packets of a pcap or pcapng file, of either byte order.
 
-    What is readable is kept: a file that ends in the middle of a packet, or turns to
-    nonsense somewhere, gives the packets before that, and says so in `Records.damage`.
+    A truncated or corrupt file yields the packets before the damage, and reports the
+    problem in `Records.damage`.
 
-    `path`: the file; it may be packed by gzip. `most_rings`: of a capture that goes on,
-    how many of the last blocks of its ring are looked at, a megabyte each; 0 stands for
-    all. Raises `CaptureError` if the file is empty, cannot be opened, or is no capture
-    at all.
+    `path`: the file; it may be gzipped. `most_rings`: for a capture in progress, how
+    many of its last ring blocks (1 MiB each) to read; 0 means all. Raises
+    `CaptureError` if the file is empty, cannot be opened, or is not a capture.
     """
     path, damage = Path(path), ""
     data = _mapped(path)
@@ -113,11 +113,11 @@ SIGNATURE_BYTES = 4
 GZIP = bytes.fromhex("1f8b")
 
 MOST_RATIO, LEAST_LIMIT = 100, 1 << 26
-"""A packed file may come to so many times its size, and to 64 MiB in any case: packets
-pack to a fifth, and what packs better than to a hundredth is made to fill disks."""
+"""Maximum decompression ratio, though 64 MiB is always allowed. Packets compress about
+5:1; more than 100:1 indicates a decompression bomb."""
 
 UNPACK_BYTES = 1 << 20
-"""What is unpacked at a time."""
+"""Bytes decompressed at a time."""
 
 
 def _require_capture(signature: bytes, name: str) -> None:
@@ -140,14 +140,14 @@ def _mapped(path: Path) -> Bytes:
     except OSError as error:
         reason = f"{path} cannot be read: {error.strerror or error}"
         raise CaptureError(reason) from error
-    except ValueError as error:  # what is empty cannot be mapped
+    except ValueError as error:  # an empty file cannot be mapped
         reason = f"{path.name} is empty: nothing was captured, or not written"
         raise CaptureError(reason) from error
     return np.frombuffer(mapped, np.uint8)
 
 
 def _unpacked(path: Path, packed_bytes: int) -> tuple[Bytes, str]:
-    """Return what a file holds that gzip has packed, and why that is not all of it."""
+    """Decompress a gzip file; return its content, and an error message if partial."""
     most_bytes = max(LEAST_LIMIT, MOST_RATIO * packed_bytes)
     try:
         with tempfile.TemporaryFile() as whole:
@@ -164,7 +164,7 @@ def _unpacked(path: Path, packed_bytes: int) -> tuple[Bytes, str]:
 
 
 def _unpack(path: Path, whole: IO[bytes], most_bytes: int) -> str:
-    """Write what a packed file holds to another; return why not, if there is more."""
+    """Decompress a file into `whole`; return an error message if it stops early."""
     said = f"{path.name} is packed, and only its first {{:,}} bytes could be read: {{}}"
     size = 0
     with gzip.open(path) as packed:
@@ -181,7 +181,7 @@ def _unpack(path: Path, whole: IO[bytes], most_bytes: int) -> str:
     return said.format(size, "it comes to a hundred times its size; unpack it yourself")
 
 
-# --- the classic file: a header of 24 bytes, then packets with 16 bytes before each ---
+# --- classic pcap: a 24-byte file header, then a 16-byte header per packet ---
 
 SIGNATURES = {
     bytes.fromhex("d4c3b2a1"): ("<", 1000),
@@ -189,18 +189,18 @@ SIGNATURES = {
     bytes.fromhex("4d3cb2a1"): ("<", 1),
     bytes.fromhex("a1b23c4d"): (">", 1),
 }
-"""First bytes of a file: its byte order, and nanoseconds in a unit of its clock."""
+"""Magic numbers, mapped to byte order and nanoseconds per timestamp unit."""
 
 HEADER_BYTES, BEFORE_BYTES = 24, 16
 
 LINK_BITS = 0xFFFF
-"""Of the last field of the header; above it may stand the length of a checksum."""
+"""Link type mask for the header's last field; higher bits may give the FCS length."""
 
 
 def read_classic(data: Bytes, name: str) -> Records:
     """Find the packets of a mapped pcap file called `name`.
 
-    Raises `CaptureError` if not even the header is there.
+    Raises `CaptureError` if the file header is incomplete.
     """
     order, unit_ns = SIGNATURES[data[:4].tobytes()]
     if len(data) < HEADER_BYTES:
@@ -219,7 +219,7 @@ def read_classic(data: Bytes, name: str) -> Records:
 
 
 def _walk(data: Bytes, order: str, name: str) -> tuple[Ints, str]:
-    """Return where each record begins, and what ended the walk too early."""
+    """Return each record's offset, and an error message if parsing stopped early."""
     length_at = struct.Struct(order + "I").unpack_from
     found: list[int] = []
     view, at, size = data.data, HEADER_BYTES, len(data)
@@ -242,7 +242,7 @@ def _walk(data: Bytes, order: str, name: str) -> tuple[Ints, str]:
     )
 
 
-# --- pcapng: blocks, of which some hold packets and the unknown are skipped -----------
+# --- pcapng: a sequence of blocks; unknown block types are skipped ---
 
 SIGNATURE = bytes.fromhex("0a0d0d0a")
 ORDERS = {bytes.fromhex("4d3c2b1a"): "<", bytes.fromhex("1a2b3c4d"): ">"}
@@ -253,31 +253,31 @@ FRAME_BYTES = 12
 """Bytes of a block without its body: type, length, and the length once more."""
 
 HEAD_BYTES = 28
-"""Bytes of a packet's block before the packet: seven words, the type first."""
+"""Bytes of an Enhanced Packet Block before the packet data: seven 32-bit words."""
 
 LEAST_BYTES = 32
-"""Shortest block of a packet: its head, and no packet."""
+"""Minimum length of an Enhanced Packet Block, with no packet data."""
 
 STRIDE_WORDS = 1 << 24
-"""Words of four bytes that are looked at together: 64 MiB."""
+"""Number of 32-bit words scanned together: 64 MiB."""
 
 MOST_BLOCK_BYTES = 1 << 26
-"""Longest block taken; one that claims more is damaged."""
+"""Maximum block length; a block that claims more is damaged."""
 
 NO_TIME = -1
-"""Of a packet whose block has no time: it takes that of the packet before."""
+"""Marks a packet without a timestamp; it inherits that of the previous packet."""
 
 RESOLUTION, OFFSET = 9, 14
-"""Options of an interface: units of its clock in a second, seconds added to it."""
+"""Interface option codes: timestamp resolution, and timestamp offset in seconds."""
 
 
 def read_pcapng(data: Bytes, name: str, most_rings: int = 0) -> Records:
-    """Find the packets of a mapped pcapng file called `name`.
+    """Index the packets of a mapped pcapng file called `name`.
 
-    Of a capture that goes on, the last `most_rings` blocks of its ring are looked at;
-    0 stands for all.
+    For a capture in progress, only the last `most_rings` ring blocks are read; 0 means
+    all.
 
-    Raises `CaptureError` if not even its first section begins.
+    Raises `CaptureError` if the first section header is missing or damaged.
     """
     if len(data) < 28 or bytes(data[8:12].tobytes()) not in ORDERS:
         reason = f"{name} ends, or is damaged, within the head of its first section"
@@ -313,7 +313,7 @@ def _joined(parts: list[Part]) -> Part:
 
 
 class Part(NamedTuple):
-    """Packets of one section that were found alike, see `Records`."""
+    """Columns for a group of packets parsed in the same way; see `Records`."""
 
     start: Ints
     stored: Ints
@@ -323,9 +323,9 @@ class Part(NamedTuple):
 
 
 class InterfaceBlock(NamedTuple):
-    """Where packets were taken, and by which clock.
+    """An Interface Description Block: link type, snap length and clock.
 
-    `unit` is the power of ten (or of two, if `is_binary`) that a second has of units.
+    Timestamps count units of ``10**-unit`` seconds (``2**-unit`` if `is_binary`).
     """
 
     link: int
@@ -336,25 +336,25 @@ class InterfaceBlock(NamedTuple):
 
 
 class Walk:
-    """What one pass over the blocks of a file has found."""
+    """The state and results of one pass over the blocks of a pcapng file."""
 
     def __init__(self, data: Bytes, name: str, most_rings: int) -> None:
         self.data, self.view, self.name = data, data.data, name
         self.most_rings = most_rings
         self.order = "<"
         self.rows = {order: Rows(data, order) for order in ORDERS.values()}
-        self.first_interface = 0  # of this section, among all
+        self.first_interface = 0  # file-wide index of this section's first one
         self.interfaces: list[InterfaceBlock] = []
-        self.sections: list[tuple[int, int]] = []  # where their interfaces begin, end
+        self.sections: list[tuple[int, int]] = []  # each one's range of interfaces
         self.names: dict[str, str] = {}
         self.damage = ""
-        # By byte order, rows of the usual blocks of packets, and the section of each.
+        # Runs of Enhanced Packet Blocks, each with its section, by byte order.
         self.packets: dict[str, list[tuple[Ints, int]]] = {one: [] for one in self.rows}
-        self.rare: list[tuple[int, ...]] = []  # other packets: their parts, the section
-        self.rings: list[tuple[int, int, int]] = []  # place, length, section
+        self.rare: list[tuple[int, ...]] = []  # other packets: their fields and section
+        self.rings: list[tuple[int, int, int]] = []  # offset, length, section
 
     def run(self) -> None:
-        """Go over all blocks."""
+        """Parse all blocks."""
         at, size = 0, len(self.data)
         while at < size:
             step = self._section(at)
@@ -366,7 +366,7 @@ class Walk:
                 break
 
     def _section(self, at: int) -> int:
-        """Begin a section; return the length of its head, 0 if it is damaged."""
+        """Start a section; return its header's length, or 0 if it is damaged."""
         order = ORDERS.get(bytes(self.view[at + 8 : at + 12]))
         if order is None:
             self._stop(at, "a section without a byte order")
@@ -379,7 +379,7 @@ class Walk:
         return int(length)
 
     def _blocks(self, at: int) -> int:
-        """Note every block from `at` on; return where the next section begins."""
+        """Index the blocks from `at` on; return the next section's offset."""
         head = struct.Struct(self.order + "II").unpack_from
         size, rows = len(self.data), self.rows[self.order]
         while at + FRAME_BYTES <= size:
@@ -414,7 +414,7 @@ class Walk:
         )
 
     def parts(self) -> list[Part]:
-        """Return all packets, those that were found alike together."""
+        """Return all packets, grouped by how they were parsed."""
         found = [
             _enhanced(self, order, rows) for order, rows in self.packets.items() if rows
         ]
@@ -430,39 +430,39 @@ class Walk:
         return found
 
     def numbered(self, interface: Ints, section: Ints) -> Ints:
-        """Return numbers of interfaces among all; -1 of those that there are not."""
+        """Convert per-section interface ids to file-wide ones; -1 if invalid."""
         first, end = ints(self.sections).reshape(-1, 2)[section].T
         return np.where(first + interface < end, first + interface, -1)
 
     def field(self, at: int, form: str) -> tuple[int, ...]:
-        """Return numbers of this section's byte order."""
+        """Unpack integers in the current section's byte order."""
         return struct.unpack_from(self.order + form, self.view, at)
 
 
 class Rows:
-    """Rows of blocks of packets, each beginning where the one before it ends.
+    """Finds runs of consecutive Enhanced Packet Blocks with array operations.
 
-    To go from block to block in Python takes half a second for a million. So every
-    place is looked at that could be such a block, and where each leads to the next,
-    they are taken together. What looks like a block inside a packet breaks a row, and
-    the walk goes on behind the break.
+    Stepping from block to block in Python takes half a second per million. Instead, all
+    candidate offsets are found at once, and candidates that each end where the next
+    begins form a run. Packet data that looks like a block breaks a run, and parsing
+    resumes after the break.
 
     `data`: the file. `order`: the section's byte order, ``<`` or ``>``.
     """
 
     def __init__(self, data: Bytes, order: str) -> None:
         self.words = data[: len(data) // 4 * 4].view(order + "u4")
-        self._first = self._last = 0  # the words that `_begins` knows of
+        self._first = self._last = 0  # the range of words that `_begins` covers
         self._begins = self._breaks = ints([])
 
     def at(self, at: int) -> Ints:
-        """Return the blocks of the row that begins at byte `at`, itself at least."""
+        """Return the block offsets of the run that starts at byte `at`."""
         word = at // 4
         if not self._first <= word < self._last:
             self._look(word)
         place = int(np.searchsorted(self._begins, word))
         if place == len(self._begins) or self._begins[place] != word:
-            return ints([at])  # it does not end as it begins
+            return ints([at])  # its trailing length does not match
         end = self._breaks[np.searchsorted(self._breaks, place)]
         return self._begins[place : end + 1] * 4
 
@@ -480,11 +480,11 @@ class Rows:
         self._begins, self._breaks = found, np.flatnonzero(~leads_on)
 
 
-# --- blocks of packets ---------------------------------------------------------------
+# --- packet blocks ---
 
 
 def _enhanced(walk: Walk, order: str, rows: list[tuple[Ints, int]]) -> Part:
-    """Read the usual blocks of packets, all at once: blocks lie at multiples of 4."""
+    """Parse all Enhanced Packet Blocks at once; blocks are 4-byte aligned."""
     at = np.concatenate([row for row, _ in rows])
     section = np.repeat([one for _, one in rows], [len(row) for row, _ in rows])
     count = (len(walk.data) - HEAD_BYTES) // 4 + 1
@@ -499,7 +499,7 @@ def _enhanced(walk: Walk, order: str, rows: list[tuple[Ints, int]]) -> Part:
 
 
 def _clocked(walk: Walk, interface: Ints, units: Ints) -> Ints:
-    """Return the nanoseconds of what the interfaces' clocks said."""
+    """Convert timestamps from each interface's units to nanoseconds."""
     clocks = ints([one.unit | one.is_binary << 7 for one in walk.interfaces] or [0])
     offsets = ints([one.offset_s for one in walk.interfaces] or [0])
     at_ns, mine = offsets[interface] * 1_000_000_000, clocks[interface]
@@ -514,7 +514,7 @@ def _nanoseconds(unit: int, is_binary: bool, units: Ints) -> Ints:
     if is_binary:
         power = np.uint64(min(unit, 63))
         seconds, rest = whole >> power, whole & ((np.uint64(1) << power) - np.uint64(1))
-        if unit > 34:  # the product below would not fit
+        if unit > 34:  # the product below would overflow
             rest, power = rest >> (power - np.uint64(34)), np.uint64(34)
         ns = seconds * np.uint64(1_000_000_000)
         ns += (rest * np.uint64(1_000_000_000)) >> power
@@ -526,7 +526,7 @@ def _nanoseconds(unit: int, is_binary: bool, units: Ints) -> Ints:
 
 
 def _simple(walk: Walk, at: int, length: int) -> None:
-    """Read a block of a packet without a time."""
+    """Parse a Simple Packet Block, which has no timestamp."""
     if length < 16:
         return
     (wire,) = walk.field(at + 8, "I")
@@ -538,7 +538,7 @@ def _simple(walk: Walk, at: int, length: int) -> None:
 
 
 def _old(walk: Walk, at: int, length: int) -> None:
-    """Read a block of a packet as the first drafts had them."""
+    """Parse the obsolete Packet Block of the early drafts."""
     if length < 32:
         return
     interface, _, high, low, stored, wire = walk.field(at + 8, "HHIIII")
@@ -547,7 +547,7 @@ def _old(walk: Walk, at: int, length: int) -> None:
     walk.rare.append((at + 28, stored, wire, units, interface, len(walk.sections)))
 
 
-# --- blocks that describe ------------------------------------------------------------
+# --- metadata blocks ---
 
 
 def _ring(walk: Walk, at: int, length: int) -> None:
@@ -570,7 +570,7 @@ def _interface(walk: Walk, at: int, length: int) -> None:
 
 
 def _options(walk: Walk, at: int, end: int) -> Iterator[tuple[int, bytes]]:
-    """Yield code and value of each option, or record, up to the one that ends all."""
+    """Yield the code and value of each option or record, up to the end marker."""
     while at + 4 <= end:
         code, length = walk.field(at, "HH")
         if code == 0 or at + 4 + length > end:
@@ -580,7 +580,7 @@ def _options(walk: Walk, at: int, end: int) -> Iterator[tuple[int, bytes]]:
 
 
 def _names(walk: Walk, at: int, length: int) -> None:
-    """Read a block of names: each record an address, then texts that end in zeros."""
+    """Parse a Name Resolution Block: addresses with NUL-terminated names."""
     families = {1: (socket.AF_INET, 4), 2: (socket.AF_INET6, 16)}
     for code, value in _options(walk, at + 8, at + length - 4):
         family, size = families.get(code, (None, 0))
@@ -600,17 +600,17 @@ READERS: dict[int, Callable[[Walk, int, int], None]] = {
 }
 
 
-# --- blocks of a ring: a capture that goes on, or whose recorder was killed -----------
+# --- ring blocks: from a capture in progress, or one whose recorder was killed ---
 
 SPOOL_HEAD_BYTES = 12
-"""Bytes of a pcapng block before the ring's: type, length, and the ring's length."""
+"""Bytes of the pcapng block before the ring block: type, length and ring length."""
 
 Spooled = tuple[int, int, int, int]
-"""Where a packet lies, its bytes kept and on the wire, and its time in nanoseconds."""
+"""A packet's offset, stored length, wire length and timestamp in nanoseconds."""
 
 
 def packets_in(data: Bytes, at: int, length: int) -> Iterator[Spooled]:
-    """Yield the packets in the block of `length` bytes at `at`, as far as they go."""
+    """Yield the complete packets in the ring block of `length` bytes at `at`."""
     view, end = data.data, at + length
     begin = at + SPOOL_HEAD_BYTES
     if begin + BLOCK_HEAD_AT + BLOCK_HEAD.size > end:

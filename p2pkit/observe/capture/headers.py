@@ -1,9 +1,10 @@
-"""Headers: which bytes of each packet are link, network, transport and payload.
+"""Split each packet into link, network and transport headers, and payload.
 
-All packets at once, by arrays over the mapped file. What a header claims is believed
-only as far as the packet goes: one that claims what cannot be is `MALFORMED`.
-Source: RFC 791, 8200, 768, 9293. Checksums are not looked at, for on loopback they are
-not filled in. Read first: ``stretches.py``, ``links.py``. Read next: ``reading.py``.
+All packets are parsed at once, with arrays over the mapped file. Length fields are
+checked against the packet's size; an inconsistent packet is `MALFORMED`.
+
+Source: RFC 791, 8200, 768, 9293. Checksums are ignored, because loopback does not fill
+them in. Read first: ``stretches.py``, ``links.py``. Read next: ``reading.py``.
 """
 
 from __future__ import annotations
@@ -25,12 +26,12 @@ from p2pkit.observe.capture.stretches import Stretches, joined
 ICMP, TCP, UDP, ICMP6 = 1, 6, 17, 58
 
 FRAGMENT, MALFORMED = -2, -3
-"""Of `Headers.carried`, beside `NOT_IP` and `UNKNOWN_LINK`: no number of IP's."""
+"""Special values of `Headers.carried`, like `NOT_IP` and `UNKNOWN_LINK`."""
 
 FIN, SYN, RST, ACK = 1, 2, 4, 16
 
 FRAGMENT_HEADER, AUTHENTICATION = 44, 51
-"""What else may stand between IPv6 and its transport, beside `EXTENSIONS`."""
+"""IPv6 extension headers with a different length encoding than `EXTENSIONS`."""
 
 MOST_EXTENSIONS = 8
 
@@ -40,8 +41,8 @@ class Headers:
     """The headers of every packet, in columns.
 
     `link_bytes`, `network_bytes`, `transport_bytes` and `payload_bytes` add up to the
-    packet's bytes on the wire, whatever the file holds of it; what an Ethernet card
-    adds to a short frame counts as link.
+    packet's bytes on the wire, even if the capture truncated it; Ethernet padding of a
+    short frame counts as link bytes.
     """
 
     records: Records  # the packets
@@ -52,20 +53,19 @@ class Headers:
     payload_bytes: Ints
     # Each packet from its network header on, as far as the file holds it
     network: Stretches
-    payload: Stretches  # what each packet carries, as far as the file holds it
+    payload: Stretches  # each packet's payload, as far as the file holds it
     is_ipv6: Mask  # whether the network is IPv6
-    # What IP carries, such as `UDP`; or `NOT_IP`, `FRAGMENT`, `MALFORMED` and
+    # The IP protocol number, such as `UDP`; or `NOT_IP`, `FRAGMENT`, `MALFORMED` or
     # `UNKNOWN_LINK`
     carried: Ints
-    # Ports; 0 where there are none. All fragments of a datagram have its ports, if it
-    # came whole.
+    # Ports; 0 if there are none. All fragments of a reassembled datagram get its ports.
     source_port: Ints
     destination_port: Ints
-    # Of TCP; 0 elsewhere
+    # TCP fields; 0 for other packets
     sequence: Ints
     acknowledged: Ints
     flags: Ints
-    # What came in fragments, put together again
+    # Datagrams reassembled from fragments
     wholes: list[Whole] = field(default_factory=list)
 
     def __len__(self) -> int:
@@ -73,7 +73,7 @@ class Headers:
 
     @property
     def is_truncated(self) -> Mask:
-        """Whether the capture cut a packet short."""
+        """Whether the capture truncated each packet."""
         return np.asarray(self.records.stored < self.records.wire)
 
 
@@ -97,7 +97,7 @@ def read_headers(records: Records) -> Headers:
 
 
 def _join_fragments(headers: Headers) -> None:
-    """Put together what came in fragments, and give each of these its ports."""
+    """Reassemble fragmented datagrams, and copy their ports to each fragment."""
     some = np.flatnonzero(headers.carried == FRAGMENT)
     if not len(some):
         return
@@ -114,7 +114,7 @@ def _read(records: Records) -> Headers:
     frame = Stretches(records.data, records.start, records.stored)
     link, follows = read_links(frame, records.link)
     network = frame.behind(link)
-    left = records.wire - link  # bytes on the wire behind the link header
+    left = records.wire - link  # bytes on the wire after the link header
     size, whole, carried = _networks(network, follows, left)
     transport = network.behind(size)
     is_tcp, is_udp = carried == TCP, carried == UDP
@@ -127,7 +127,7 @@ def _read(records: Records) -> Headers:
     behind = transport.behind(head)
     has_ports = (carried == TCP) | (carried == UDP) | _begins(network, size, carried)
     ports, length = np.divmod(np.where(has_ports, transport.number(0, 6), 0), 1 << 16)
-    # What UDP leaves of its packet are options of its own: RFC 9868.
+    # Bytes beyond the UDP length are UDP options: RFC 9868.
     is_less = is_udp & (length >= 8) & (length - 8 < payload)
     if is_less.any():
         payload = np.where(is_less, length - 8, payload)
@@ -152,7 +152,7 @@ def _read(records: Records) -> Headers:
 
 
 def _begins(network: Stretches, size: Ints, carried: Ints) -> Mask:
-    """Tell which packets are the first fragment of something with ports."""
+    """Return a mask of the packets that are a first fragment of TCP or UDP."""
     found = carried == FRAGMENT
     some = np.flatnonzero(found)
     if len(some):
@@ -166,7 +166,7 @@ def _begins(network: Stretches, size: Ints, carried: Ints) -> Mask:
 
 
 def _segments(transport: Stretches, carried: Ints) -> tuple[Ints, Ints, Ints]:
-    """Return what only TCP has."""
+    """Return the TCP sequence numbers, acknowledgment numbers and flags."""
     some = np.flatnonzero(carried == TCP)
     columns = np.zeros((3, len(transport)), np.int64)
     if len(some):
@@ -180,9 +180,9 @@ def _segments(transport: Stretches, carried: Ints) -> tuple[Ints, Ints, Ints]:
 
 
 def _networks(network: Stretches, follows: Ints, left: Ints) -> tuple[Ints, Ints, Ints]:
-    """Return bytes of the network header, of header and payload, and what it carries.
+    """Return the network header length, the total length and the IP protocol.
 
-    `left` is what the packet had behind its link header.
+    `left` is each packet's length after its link header.
     """
     size = np.zeros(len(network), np.int64)
     whole, carried = left.copy(), np.full(len(network), NOT_IP, np.int64)
@@ -199,7 +199,7 @@ def _networks(network: Stretches, follows: Ints, left: Ints) -> tuple[Ints, Ints
 def _ipv4(network: Stretches, left: Ints) -> tuple[Ints, Ints, Ints]:
     size = (network.byte(0) & 15).astype(np.int64) * 4
     whole = network.number(2, 2)
-    # A card that cuts large packets itself is handed them without a length.
+    # With segmentation offload, the total length field may be 0.
     whole = np.where(whole == 0, left, whole)
     carried = network.byte(9).astype(np.int64)
     carried[network.number(6, 2) & 0x3FFF != 0] = FRAGMENT
@@ -223,12 +223,12 @@ def _ipv6(network: Stretches, left: Ints) -> tuple[Ints, Ints, Ints]:
 def _behind_extension(
     network: Stretches, size: Ints, carried: Ints, extended: Mask
 ) -> tuple[Ints, Ints]:
-    """Step over one header between IPv6 and its transport, where there is one."""
+    """Skip one IPv6 extension header in each packet that has one."""
     length = network.byte(size + 1).astype(np.int64)
     more = np.where(carried == AUTHENTICATION, (length + 2) * 4, (length + 1) * 8)
     is_cut = carried == FRAGMENT_HEADER
     more = np.where(is_cut, 8, more)
-    # What is said to be the only fragment is whole: RFC 6946.
+    # An atomic fragment is a complete packet: RFC 6946.
     is_cut &= network.number(size + 2, 2) & 0xFFF9 != 0
     follows = np.where(is_cut, FRAGMENT, network.byte(size).astype(np.int64))
     return (
@@ -239,30 +239,30 @@ def _behind_extension(
 # --- endpoints -----------------------------------------------------------------------
 
 NO_PORT = 1 << 48
-"""Added to the number of an IPv4 host that has no port here."""
+"""Flag in an endpoint's integer key: the endpoint has no port."""
 
 WIDE = 1 << 49
-"""Added to numbers of hosts that are no IPv4: they are places in a list of hosts."""
+"""Flag in an endpoint's integer key: the host is an index into the IPv6 hosts."""
 
 NOBODY = "-"
-"""The text of who sent a packet that is no IP."""
+"""The endpoint label of a non-IP packet."""
 
 
 @dataclass(frozen=True)
 class Endpoints:
     """Sources and destinations of packets."""
 
-    # For each packet a place in `addresses` and `texts`
+    # For each packet, an index into `addresses` and `texts`
     source: Ints
     destination: Ints
     addresses: list[Address]  # host and port of each; port 0 where there is none
     texts: list[str]  # ``HOST:PORT`` of each, or ``HOST``, or `NOBODY`
 
     def named(self, names: Mapping[str, str]) -> list[str]:
-        """Return what to call each: its name, else its text.
+        """Return a label for each endpoint: its name, or else its address.
 
-        A name is looked up for ``HOST:PORT``, then for the host: who connects comes
-        from a port of its own. So two nodes at one host are told apart by port alone.
+        A name is looked up by ``HOST:PORT``, then by host, because a client connects
+        from an ephemeral port. Nodes that share a host match by port only.
         """
         hosts: dict[str, set[str]] = {}
         for text, name in names.items():
@@ -275,7 +275,7 @@ class Endpoints:
 
 
 def read_endpoints(headers: Headers) -> Endpoints:
-    """Return who sent each packet, and to whom."""
+    """Return the source and destination of each packet."""
     hosts: dict[bytes, int] = {}
     numbers = [
         _numbers(headers, hosts, 12, 8, headers.source_port),
@@ -294,7 +294,7 @@ def read_endpoints(headers: Headers) -> Endpoints:
 def _numbers(
     headers: Headers, hosts: dict[bytes, int], at: int, at_6: int, ports: Ints
 ) -> Ints:
-    """Return a number for each packet's host and port, see `_written`."""
+    """Encode each packet's host and port as an integer key; see `_written`."""
     has_port = np.isin(headers.carried, (TCP, UDP))
     has_port |= headers.source_port + headers.destination_port > 0
     numbers = (headers.network.number(at, 4) << 16) | ports
@@ -336,39 +336,39 @@ def host_of(text: str) -> str:
 
 
 def categories(codes: Ints, values: Sequence[str]) -> Any:
-    """Return a column of pandas: a value for each code, equal values as one."""
+    """Return a pandas Categorical of `values` indexed by `codes`, merging equals."""
     pandas = load("pandas", "view")
     places, unique = pandas.factorize(np.asarray(values, dtype=object))
     return pandas.Categorical.from_codes(places[codes], categories=unique)
 
 
-# Fragments: datagrams that were longer than a packet may be, put together again.
+# IP fragment reassembly.
 #
-# A sender's IP layer cuts what does not fit; each fragment says where it belongs, and
-# only the first one has the ports. Those that overlap are given up, for nobody can tell
-# which was meant. Source: RFC 791, section 3.2; RFC 8200, section 4.5; RFC 5722.
+# The sender's IP layer splits a datagram that exceeds the MTU. Each fragment carries
+# its offset; only the first has the ports. Overlapping fragments are ambiguous, so they
+# are discarded. Source: RFC 791, section 3.2; RFC 8200, section 4.5; RFC 5722.
 
 MOST_OPEN = 1_024
-"""Datagrams that wait for a fragment; one more, and the oldest is given up."""
+"""Maximum incomplete datagrams; beyond it the oldest is dropped."""
 
 MOST_BYTES = 65_535
-"""Longest datagram: lengths of IP end there."""
+"""Maximum datagram size, the limit of the IP length field."""
 
 MORE_4, PLACE_4 = 0x2000, 0x1FFF
 MORE_6, PLACE_6 = 0x0001, 0xFFF8
 
 EXTENSIONS = (0, 43, 60, 135, 139, 140)
-"""What may stand between IPv6 and its transport: names the next, and its length."""
+"""IPv6 extension headers that start with a next-header byte and a length byte."""
 
 HEADER_BYTES = {socket.IPPROTO_UDP: 8, socket.IPPROTO_TCP: 20}
-"""Shortest headers of what has ports."""
+"""Minimum header length of each transport protocol that has ports."""
 
 Key = tuple[bytes, int, int]
-"""The ends of a datagram, its number, and for IPv4 what it carries."""
+"""A datagram's addresses, identification field and, for IPv4, protocol."""
 
 
 class Fragment(NamedTuple):
-    """A part of a datagram: what it belongs to, where, and whether more follow."""
+    """A fragment's datagram key, protocol, offset and more-fragments flag."""
 
     key: Key
     carried: int
@@ -377,29 +377,29 @@ class Fragment(NamedTuple):
 
 
 class Whole(NamedTuple):
-    """A datagram, or a segment, that came in fragments."""
+    """A datagram or segment reassembled from fragments."""
 
-    # The packets that carried it, the one with its begin first
+    # Indices of its fragments' packets, in order of offset
     packets: tuple[int, ...]
-    last: int  # the packet by which all of it had come
-    carried: int  # what it is, in the numbers of IP, such as 17 for UDP
-    transport: bytes  # it, from its own header on
+    last: int  # the packet that completed it
+    carried: int  # its IP protocol number, such as 17 for UDP
+    transport: bytes  # its bytes, starting with the transport header
 
     @property
     def header_bytes(self) -> int:
-        """The length of its own header; 0 of what has no ports."""
+        """The transport header's length; 0 for a protocol without ports."""
         if self.carried == socket.IPPROTO_TCP:
             return (self.transport[12] >> 4) * 4
         return HEADER_BYTES.get(self.carried, 0)
 
     @property
     def data(self) -> bytes:
-        """What it carries."""
+        """The transport payload."""
         return self.transport[self.header_bytes :]
 
     @property
     def ports(self) -> tuple[int, int]:
-        """Where it comes from and goes to; 0 of what has none."""
+        """The source and destination ports; zeros for a protocol without ports."""
         if not self.header_bytes:
             return 0, 0
         source, to = struct.unpack_from("!HH", self.transport)
@@ -407,14 +407,14 @@ class Whole(NamedTuple):
 
 
 class _Parts:
-    """What has come of one datagram."""
+    """The fragments of one datagram received so far."""
 
     def __init__(self) -> None:
         self.places: dict[int, tuple[int, bytes, int]] = {}  # packet, data, carried
         self.came_bytes, self.whole_bytes = 0, MOST_BYTES + 1
 
     def is_another(self, start: int, data: bytes) -> bool:
-        """Tell whether a fragment belongs to a later datagram of the same number."""
+        """Return whether a fragment is from a later datagram that reuses the id."""
         return start in self.places and self.places[start][1] != data
 
     def take(self, packet: int, one: Fragment, data: bytes) -> None:
@@ -425,7 +425,7 @@ class _Parts:
             self.whole_bytes = one.start + len(data)
 
     def joined(self, last: int) -> Whole | None:
-        """Return the datagram; None if its parts overlap, or make no header."""
+        """Return the datagram; None if fragments overlap or the header is bad."""
         places, reached = sorted(self.places.items()), 0
         for start, (_, data, _) in places:
             if start != reached:
@@ -443,22 +443,21 @@ class _Parts:
 def put_together(
     packets: Ints, headers: Stretches, payload: Stretches, sizes: Ints
 ) -> list[Whole]:
-    """Return what is whole again, in order.
+    """Reassemble fragments, and return the complete datagrams in order.
 
-    `packets`: the packets that are fragments. `headers`, `payload`: their network
-    headers, and what the file has behind these. `sizes`: what there was behind them on
-    the wire.
+    `packets`: the indices of the fragments. `headers`, `payload`: their network headers
+    and captured payloads. `sizes`: their payload lengths on the wire.
     """
     found: list[Whole] = []
     waiting: dict[Key, _Parts] = {}
     columns = zip(packets.tolist(), sizes.tolist(), strict=True)
     for index, (packet, size) in enumerate(columns):
         one, data = _fragment_of(headers.piece(index)), payload.piece(index)
-        if len(data) < size:  # the capture cut it short
+        if len(data) < size:  # truncated by the capture
             continue
         parts = waiting.get(one.key)
         if parts is None or parts.is_another(one.start, data):
-            waiting.pop(one.key, None)  # so that it stands behind all older ones
+            waiting.pop(one.key, None)  # reinsert it as the newest
             parts = waiting[one.key] = _Parts()
         parts.take(packet, one, data)
         if parts.came_bytes >= min(parts.whole_bytes, MOST_BYTES):
@@ -472,7 +471,7 @@ def put_together(
 
 
 def _fragment_of(header: bytes) -> Fragment:
-    """Read an IP header of a fragment; that of IPv6 ends with what tells its place."""
+    """Parse a fragment's IP header; for IPv6 it ends with the Fragment header."""
     if header[0] >> 4 == 4:
         number, place = struct.unpack_from("!HH", header, 4)
         key = header[12:20], number, header[9]
@@ -483,7 +482,7 @@ def _fragment_of(header: bytes) -> Fragment:
 
 
 def _transport(carried: int, data: bytes) -> tuple[int, bytes]:
-    """Step over the headers that IPv6 may have in front of what it carries."""
+    """Skip the IPv6 extension headers that precede the transport header."""
     while carried in EXTENSIONS and len(data) >= 8:
         length = (data[1] + 1) * 8
         carried, data = data[0], data[length:]

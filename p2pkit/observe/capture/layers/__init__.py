@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-only
-"""Scapy in the kit: layers for its protocols, a socket over the ring, crafted packets.
+"""Scapy integration: protocol layers, a packet ring socket, and packet crafting.
 
-This folder is GPL-2.0-only, for scapy is, and what subclasses its `Packet` builds on
-it; see ``LICENSE.md`` beside this file. Nothing outside imports it before it is needed.
+This folder is GPL-2.0-only, because scapy is and subclasses of its `Packet` derive from
+it; see ``LICENSE.md`` beside this file. Other packages import it only on demand.
 """
 
 from typing import TYPE_CHECKING

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: GPL-2.0-only
 
-"""Which layer a protocol has, and at which ports scapy is to use it.
+"""Map protocols to scapy layers, and bind those layers to ports.
 
-Scapy guesses what a datagram holds by going through a list of ports, and everybody adds
-to its end. A protocol of ours is bound at the front: that is right where another one
-claims the port, and half the time of a dissection. Importing binds nothing.
+Scapy guesses a payload's layer from a list of port bindings, and normally appends new
+ones. Ours are inserted at the front: this overrides other layers that claim the port,
+and halves the dissection time. Importing this module binds nothing.
 """
 
 from __future__ import annotations
@@ -41,10 +41,10 @@ if TYPE_CHECKING:
 class Layers:
     """The layers of one protocol."""
 
-    # What a datagram holds, and what a stream is a row of
+    # The layer for a datagram's payload, and the layer for each message on a stream
     datagram: type[Packet]
     stream: type[Packet]
-    # Which of them a peer is greeted by, where the protocol has both
+    # Whether to contact a peer by stream, if the protocol uses both transports
     mostly_streams: bool = False
 
 
@@ -67,7 +67,7 @@ def _known_layers(protocol_class: Any) -> Layers | None:
 
 
 def layers_of(protocol_class: Any) -> Layers:
-    """Return the scapy layers of a protocol; raise `LocalProtocolError` without any."""
+    """Return a protocol's scapy layers; raise `LocalProtocolError` if it has none."""
     if (found := _known_layers(protocol_class)) is None:
         reason = (
             f"there is no scapy layer for {type(protocol_class.codec).__name__}, which "
@@ -79,9 +79,9 @@ def layers_of(protocol_class: Any) -> Layers:
 
 
 class Ports(set[int]):
-    """Some ports, equal to each of them: scapy compares a port with what is bound.
+    """A set of ports that compares equal to each member, since scapy matches by ==.
 
-    `is_kept`: whether they are those of a capture or a cluster, see `keep_bound`.
+    `is_kept`: whether they belong to a capture or a cluster; see `keep_bound`.
     """
 
     is_kept = False
@@ -99,9 +99,9 @@ _ALONE: ContextVar[Ports | None] = ContextVar("_ALONE", default=None)
 
 @contextmanager
 def alone(binding: Binding | None) -> Iterator[None]:
-    """Have packets dissected as if nobody else held a capture or a cluster.
+    """Dissect packets while ignoring the bindings of other captures and clusters.
 
-    `binding`: what `keep_bound` gave whose packets these are; None if nothing is known.
+    `binding`: the result of `keep_bound` for the packets' owner; None if unknown.
     """
     token = _ALONE.set(Ports() if binding is None else binding.ports)
     try:
@@ -111,10 +111,10 @@ def alone(binding: Binding | None) -> Iterator[None]:
 
 
 class Binding:
-    """A protocol at its ports, until `unbind`; also a context manager.
+    """Binds a protocol's layers to ports until `unbind`; also a context manager.
 
-    `ports`: where the nodes listen, which may grow and shrink as they come and go.
-    `layers`: what they speak.
+    `ports`: the nodes' listen ports, which may change as nodes join and leave.
+    `layers`: the protocol's layers.
     """
 
     def __init__(self, ports: Iterable[int], layers: Layers) -> None:
@@ -127,7 +127,7 @@ class Binding:
         self.to_front()
 
     def to_front(self) -> None:
-        """Let this be the first guess, whatever was bound since."""
+        """Make this binding scapy's first guess, ahead of any added since."""
         first = UDP.payload_guess[0] if UDP.payload_guess else None
         if any(guess is first for _, guess in self._guesses):
             return
@@ -136,7 +136,7 @@ class Binding:
             carrier.payload_guess.insert(0, guess)
 
     def unbind(self) -> None:
-        """Let scapy forget it; once is enough, and twice does no harm."""
+        """Remove the binding from scapy; safe to call more than once."""
         for carrier, guess in self._guesses:
             carrier.payload_guess[:] = [
                 one for one in carrier.payload_guess if one is not guess
@@ -157,12 +157,12 @@ def bind(nodes: Any, protocol_class: Any = None) -> Binding:
     nodes : Cluster or iterable of int
         A cluster, or the ports that nodes listen at.
     protocol_class : type, optional
-        What they run; a cluster knows.
+        The nodes' protocol; not needed with a cluster.
 
     Returns
     -------
     Binding
-        It ends with ``unbind()``, and at the end of ``with``.
+        Active until ``unbind()`` or the end of a ``with`` block.
     """
     if protocol_class is None:
         protocol_class = nodes.run.task.protocol_class
@@ -175,10 +175,10 @@ _KEPT: weakref.WeakKeyDictionary[Any, Binding] = weakref.WeakKeyDictionary()
 
 
 def keep_bound(owner: object, ports: Iterable[int], layers: Layers) -> Binding:
-    """Bind layers for as long as somebody holds `owner`, in front of all others.
+    """Bind layers, ahead of all others, until `owner` is garbage collected.
 
-    `owner`: a capture or a cluster; asked again for, its binding gets the new ports.
-    `ports`: where its nodes listen. `layers`: what they speak.
+    `owner`: a capture or a cluster; a repeated call adds the new ports to its binding.
+    `ports`: its nodes' listen ports. `layers`: their protocol's layers.
     """
     binding = _KEPT.get(owner)
     if binding is None:
@@ -190,11 +190,11 @@ def keep_bound(owner: object, ports: Iterable[int], layers: Layers) -> Binding:
     return binding
 
 
-# Packets of a capture, taken apart when somebody looks at them.
+# Lazy dissection of captured packets.
 #
-# A capture holds bytes, and places of packets among them; scapy sees the one packet
-# that is asked for. Its note says which ports speak what, so the kit's layers are bound
-# there for as long as somebody holds the capture.
+# A capture holds only bytes and offsets; scapy dissects just the requested packet. The
+# capture's note maps ports to a protocol, whose layers stay bound to those ports for
+# the lifetime of the capture object.
 
 __all__ = ["Packet", "PacketList", "dissect", "packet_list", "protocol_of"]
 
@@ -205,7 +205,7 @@ CLAIMED = frozenset({
     3799, 4500, 4754, 4789, 4790, 5353, 5355, 6343, 6633, 6635, 8138, 8472, 9995, 9996,
     17754, 48879,
 })  # fmt: skip
-"""Ports at which scapy has layers of its own; a test holds them against it."""
+"""Ports that scapy binds its own layers to; a test compares them with scapy's."""
 
 
 def dissect(packets: Packets, index: int) -> Packet:
@@ -224,16 +224,16 @@ def dissect(packets: Packets, index: int) -> Packet:
 
 
 def packet_list(packets: Packets, which: Iterable[int]) -> PacketList:
-    """Return some packets of a capture, as scapy's own functions take them."""
+    """Return the selected packets of a capture as a scapy `PacketList`."""
     found = [dissect(packets, index) for index in which]
     return PacketList(found, name=packets.path.name)
 
 
 def protocol_of(note: Note) -> Any:
-    """Return the class that nodes of a capture ran; None if it is not known here.
+    """Return the protocol class of a capture's nodes, or None if it is unknown.
 
-    A file must not have modules loaded, so only what has been loaded is looked at: the
-    registered protocols, and classes of this session.
+    A file must not trigger imports, so only registered protocols and modules that are
+    already loaded are searched.
     """
     module, _, name = note.protocol.rpartition(".")
     found = named(note.protocol) or getattr(sys.modules.get(module), name, None)
@@ -241,7 +241,7 @@ def protocol_of(note: Note) -> Any:
 
 
 def _is_plain(packet: Packet) -> bool:
-    """Tell whether no layer of scapy that is not loaded yet has a say in a packet."""
+    """Return whether loading more scapy layers cannot change a packet's dissection."""
     carrier = packet.getlayer(UDP) or packet.getlayer(TCP)
     return (
         carrier is not None
@@ -251,27 +251,27 @@ def _is_plain(packet: Packet) -> bool:
 
 
 def _load_all_layers() -> bool:
-    """Load all that scapy dissects, and tell whether something was missing.
+    """Import all of scapy's layers; return whether any were not yet loaded.
 
-    A packet is to be the same whoever has loaded what. It takes a second, which the
-    kit's own captures and what peers say on ports of their own are spared.
+    This makes dissection independent of earlier imports. It takes a second, so it is
+    skipped for p2pkit's own captures and for traffic on unclaimed ports.
     """
     rooms = ("scapy.layers.all", "scapy.contrib.mpls")
     return bool([import_module(one) for one in rooms if one not in sys.modules])
 
 
 def _first_layer(link: int, data: bytes) -> Packet:
-    """Dissect from the link's header on; what is too short for one stays raw."""
+    """Dissect from the link header on; a frame too short for one stays raw."""
     layer = conf.l2types.num2layer.get(link)
     try:
         return layer(data) if layer else _behind_link(link, data)
-    except struct.error:  # scapy shields all layers from damage, but not the first
+    except struct.error:  # scapy catches errors in all layers but the first
         return Raw(data)
 
 
 def _behind_link(link: int, data: bytes) -> Packet:
-    """Dissect what stands behind a header that scapy does not know, and we do."""
-    from scapy.layers.inet6 import IPv6  # our own captures have none
+    """Dissect a packet whose link type p2pkit supports but scapy does not."""
+    from scapy.layers.inet6 import IPv6  # p2pkit's own captures have no IPv6
 
     size, follows = read_links(Stretches.of([data]), ints([link]))
     layer = {IPV4: IP, IPV6: IPv6}.get(int(follows[0]))
@@ -282,7 +282,7 @@ def _behind_link(link: int, data: bytes) -> Packet:
 
 
 def _bound(packets: Packets) -> Binding | None:
-    """Bind what the nodes of a capture speak; None if that is not known."""
+    """Bind the layers of a capture's protocol; return None if it is unknown."""
     if packets.note is None or (spoken := protocol_of(packets.note)) is None:
         return None
     ports = {parse_address(one)[1] for one in packets.note.names.values()}

@@ -17,7 +17,7 @@ from p2pkit.protocols.bitcoin.wire import FRAME, MAGIC
 
 
 class Bitcoin(StreamLayer):
-    """One message; its body follows as it is."""
+    """A message header; the body follows undecoded."""
 
     name = "Bitcoin"
     fields_desc = [
@@ -35,7 +35,7 @@ class Bitcoin(StreamLayer):
         return (pkt[:-4] + sha256d(pay)[:4] if self.Checksum is None else pkt) + pay
 
     def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
-        """Say where the message ends."""
+        """Split the payload from the messages that follow."""
         return s[: self.Length], s[self.Length :] or None
 
     def mysummary(self) -> str:

@@ -3,7 +3,7 @@
 # scapy.contrib.status = loads
 """BitTorrent for scapy: a handshake, then length, number and fields of each message.
 
-Fields are called as in BEP 3.
+Field names follow BEP 3.
 
 >>> (BitTorrent(Type=4) / BitTorrentNumbers(Values=[7])).build().hex()
 '000000050400000007'
@@ -38,7 +38,7 @@ LENGTH_BYTES = 4
 
 
 class BitTorrent(StreamLayer):
-    """Length and number of a message; of a stream's first bytes, the handshake."""
+    """A message's length and type; dispatches to the handshake at a stream's start."""
 
     name = "BitTorrent"
     fields_desc = [
@@ -52,12 +52,12 @@ class BitTorrent(StreamLayer):
 
     @classmethod
     def message_bytes(cls, data: bytes) -> int:
-        """Return the length of the handshake, or of length and message.
+        """Return the length of the handshake, or of a message with its prefix.
 
         Raises
         ------
         ValueError
-            If it is longer than anything that peers send.
+            If the length exceeds the maximum message size.
         """
         if data.startswith(OPENING[:4]):
             return HANDSHAKE_BYTES
@@ -70,7 +70,7 @@ class BitTorrent(StreamLayer):
         return LENGTH_BYTES + length
 
     def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
-        """Say where the message ends."""
+        """Split the payload from the messages that follow."""
         left = max(0, self.Length - 1)
         return s[:left], s[left:] or None
 
@@ -80,7 +80,7 @@ class BitTorrent(StreamLayer):
 
 
 class BitTorrentHandshake(StreamLayer):
-    """What each end says first."""
+    """The handshake that each peer sends first."""
 
     name = "BitTorrent handshake"
     fields_desc = [
@@ -91,12 +91,12 @@ class BitTorrentHandshake(StreamLayer):
     ]
 
     def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
-        """Say that nothing of what follows belongs to it."""
+        """Treat all remaining bytes as the following messages."""
         return b"", s or None
 
 
 class BitTorrentNumbers(Packet):
-    """The fields of a message that has only numbers: a piece, a place, a length."""
+    """The body of a message with only integer fields: piece index, offset, length."""
 
     name = "BitTorrent numbers"
     fields_desc = [FieldListField("Values", [], IntField("", 0))]

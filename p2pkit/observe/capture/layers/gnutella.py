@@ -3,10 +3,10 @@
 # scapy.contrib.status = loads
 r"""Gnutella for scapy: blocks of text first, then messages behind a header of 23 bytes.
 
-Fields are called as in RFC-Gnutella 0.6. Numbers are little-endian, addresses in
-network order. Which of the two a stream is at shows in the bytes: a length below 2**24
-ends in a zero, and text has none. An answer to HTTP's HEAD announces a body that does
-not come; the kit does not ask that way, and a stream that does waits for it here.
+Field names follow RFC-Gnutella 0.6. Numbers are little-endian, addresses in
+network order. The bytes distinguish binary from text: a length below 2**24 ends in a
+zero byte, and text has none. An HTTP HEAD response announces a body that is never sent,
+which stalls reassembly of its stream; p2pkit itself never sends HEAD.
 
 >>> (Gnutella(MessageID=bytes(16), TTL=1) / GnutellaPing()).build().hex()
 '0000000000000000000000000000000000010000000000'
@@ -50,7 +50,7 @@ TYPES = {
 
 
 class Gnutella(StreamLayer):
-    """The header of a message; of bytes that are text, `GnutellaText`."""
+    """A message header; dispatches to `GnutellaText` if the bytes are text."""
 
     name = "Gnutella"
     fields_desc = [
@@ -75,7 +75,7 @@ class Gnutella(StreamLayer):
         Raises
         ------
         ValueError
-            If it is longer than anything that servents send.
+            If the payload length exceeds the maximum.
         """
         if data.startswith(OPENERS) and data[HEADER_BYTES - 1 : HEADER_BYTES] != b"\0":
             head = end_of_head(data)
@@ -89,15 +89,15 @@ class Gnutella(StreamLayer):
         return HEADER_BYTES + length
 
     def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
-        """Say where the message ends."""
+        """Split the payload from the messages that follow."""
         return s[: self.PayloadLength], s[self.PayloadLength :] or None
 
     def hashret(self) -> bytes:
-        """Return the id of a question, which its answers carry too."""
+        """Return the message id, which a request shares with its responses."""
         return bytes(self.MessageID)
 
     def answers(self, other: Packet) -> int:
-        """Say whether this is a pong for a ping, or a hit for a query."""
+        """Return whether this is a Pong for a Ping or a QueryHit for a Query."""
         pairs = {(0x00, 0x01), (0x80, 0x81)}
         is_pair = (
             isinstance(other, Gnutella)
@@ -106,30 +106,30 @@ class Gnutella(StreamLayer):
         return int(is_pair and self.MessageID == other.MessageID)
 
     def mysummary(self) -> str:
-        """Say which message it is, and how far it has come."""
+        """Return the message type, TTL and hop count."""
         kind = TYPES.get(self.PayloadType, hex(self.PayloadType))
         return f"Gnutella {kind} ttl={self.TTL} hops={self.Hops}"
 
 
 class Payload(Packet):
-    """Base of what follows the header."""
+    """Base class of message payloads."""
 
-    show_summary = False  # the header's line says it all
+    show_summary = False  # the header's summary is enough
 
     def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
-        """Say that nothing that belongs to it follows."""
+        """Treat all remaining bytes as padding."""
         return b"", s
 
 
 class GnutellaPing(Payload):
-    """Somebody asks who is there."""
+    """A request to discover servents."""
 
     name = "Gnutella Ping"
     fields_desc = [XStrField("GGEP", b"")]
 
 
 class GnutellaPong(Payload):
-    """Somebody is, and shares this much."""
+    """A reply to a Ping, with a servent's address and how much it shares."""
 
     name = "Gnutella Pong"
     fields_desc = [
@@ -142,14 +142,14 @@ class GnutellaPong(Payload):
 
 
 class GnutellaBye(Payload):
-    """Somebody leaves, and says why."""
+    """A notice that the sender is disconnecting, with the reason."""
 
     name = "Gnutella Bye"
     fields_desc = [LEShortField("Code", 200), StrNullField("Description", b"")]
 
 
 class GnutellaPush(Payload):
-    """Somebody asks to be connected to, for it cannot connect itself."""
+    """A request that a firewalled servent connect back to the downloader."""
 
     name = "Gnutella Push"
     fields_desc = [
@@ -162,7 +162,7 @@ class GnutellaPush(Payload):
 
 
 class GnutellaQuery(Payload):
-    """Somebody asks for files with these words in their names."""
+    """A keyword search for file names."""
 
     name = "Gnutella Query"
     fields_desc = [
@@ -173,7 +173,7 @@ class GnutellaQuery(Payload):
 
 
 class GnutellaResult(Packet):
-    """One file of a hit."""
+    """One file in a QueryHit."""
 
     name = "Gnutella result"
     fields_desc = [
@@ -184,19 +184,19 @@ class GnutellaResult(Packet):
     ]
 
     def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
-        """Say that the next file follows."""
+        """Leave the remaining bytes for the next result."""
         return b"", s
 
 
 class Trailer(XStrField):
-    """What stands between the files of a hit and the servent's id."""
+    """The bytes between a QueryHit's results and its servent id."""
 
     def getfield(self, pkt: Any, s: bytes) -> tuple[bytes, bytes]:
         return s[-16:], s[:-16]
 
 
 class GnutellaQueryHit(Payload):
-    """Somebody has such files."""
+    """A reply to a Query, listing the matching files."""
 
     name = "Gnutella QueryHit"
     fields_desc = [
@@ -213,7 +213,7 @@ class GnutellaQueryHit(Payload):
 
 
 class GnutellaRouteTable(Payload):
-    """Query routing: the first byte tells a reset from a patch."""
+    """A query routing message; its first byte selects RESET or PATCH."""
 
     name = "Gnutella route table"
     fields_desc = [ByteField("Variant", 0)]
@@ -225,7 +225,7 @@ class GnutellaRouteTable(Payload):
 
 
 class GnutellaRouteReset(Payload):
-    """A new table follows."""
+    """Resets the route table before a new one is sent."""
 
     name = "Gnutella RESET"
     fields_desc = [
@@ -236,7 +236,7 @@ class GnutellaRouteReset(Payload):
 
 
 class GnutellaRoutePatch(Payload):
-    """One piece of a table."""
+    """One chunk of a route table update."""
 
     name = "Gnutella PATCH"
     fields_desc = [
@@ -250,7 +250,7 @@ class GnutellaRoutePatch(Payload):
 
 
 class GnutellaVendor(Payload):
-    """What one vendor's servents, or by agreement all, tell each other."""
+    """A vendor-specific or standard vendor message."""
 
     name = "Gnutella vendor message"
     fields_desc = [
@@ -262,7 +262,7 @@ class GnutellaVendor(Payload):
 
 
 class LineField(StrField):
-    """A line, its end aside."""
+    """A line of text, without its terminator."""
 
     def getfield(self, pkt: Any, s: bytes) -> tuple[bytes, bytes]:
         line, _, rest = s.partition(b"\n")
@@ -273,7 +273,7 @@ class LineField(StrField):
 
 
 class HeadersField(Field[Any, Any]):
-    """The lines up to the empty one: pairs of name and value."""
+    """Header lines up to the blank line, as pairs of name and value."""
 
     islist = 1
 
@@ -291,7 +291,7 @@ class HeadersField(Field[Any, Any]):
         return s, pairs
 
     def addfield(self, pkt: Any, s: bytes, val: Any) -> bytes:
-        """Append the lines and the empty one."""
+        """Append the header lines and the blank line."""
         end = _end_of_line(pkt)
         lines = [b"%b: %b%b" % (*map(_bytes, pair), end) for pair in val or ()]
         return b"".join((s, *lines, end))
@@ -309,7 +309,7 @@ _BARE = tuple(line.encode() for line in BARE)
 
 
 def body_bytes(text: Any) -> int:
-    """Return how many bytes follow a block of text: only answers of HTTP have some."""
+    """Return the body length of a text block; only HTTP responses have a body."""
     if not text.StartLine.startswith(b"HTTP/"):
         return 0
     named = {_bytes(name).lower(): _bytes(value) for name, value in text.Headers}
@@ -318,7 +318,7 @@ def body_bytes(text: Any) -> int:
 
 
 class GnutellaText(Packet):
-    """A step of the handshake, or of fetching a file by HTTP."""
+    """A text block of the handshake or of an HTTP file transfer."""
 
     name = "Gnutella text"
     fields_desc = [
@@ -326,22 +326,22 @@ class GnutellaText(Packet):
         HeadersField("Headers"),
         StrLenField("Body", b"", length_from=body_bytes),
     ]
-    tcp_reassemble: ClassVar[Any] = Gnutella.tcp_reassemble  # a stream begins with it
+    tcp_reassemble: ClassVar[Any] = Gnutella.tcp_reassemble  # streams start with text
 
     def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
-        """Say that the next message follows."""
+        """Leave the remaining bytes for the next message."""
         return b"", s
 
     def hashret(self) -> bytes:
-        """Return nothing: text on a stream answers what was said before it."""
+        """Return an empty key: text responses are matched by order, not by id."""
         return b""
 
     def answers(self, other: Packet) -> int:
-        """Say whether this follows on a block of text."""
+        """Return whether `other` is also a text block."""
         return int(isinstance(other, GnutellaText))
 
     def mysummary(self) -> str:
-        """Say the first line."""
+        """Return the start line."""
         return str(self.StartLine.decode(errors="replace"))
 
 

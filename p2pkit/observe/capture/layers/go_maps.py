@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: GPL-2.0-only
 
-"""The maps of memberlist: the msgpack of 2011, which has one type for bytes and text.
+"""Memberlist's maps, in the 2011 msgpack format with one type for bytes and text.
 
-Keys are the fields of Go structs. A value stays packed until a field takes it, because
-only the field knows whether its bytes are a name, an address or neither.
+Keys are the field names of Go structs. A value stays encoded until a field reads it,
+because only the field knows whether its bytes are a name, an address or neither.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ from p2pkit.protocols.swim.bodies import INCOMPLETE, end_of, give, take
 
 
 class Incomplete(ValueError):
-    """The message goes on in bytes that are not there (yet)."""
+    """The message continues beyond the bytes received so far."""
 
 
 class Value(KeyedField):
-    """A number, a truth or a byte string, in the msgpack of 2011."""
+    """A number, boolean or byte string in the 2011 msgpack format."""
 
     def from_wire(self, value: Msgpack) -> Any:
         data = bytes(value)
@@ -45,7 +45,7 @@ class Text(Value, TextField):
 
 
 class Host(Value):
-    """An address of four or sixteen bytes, shown as people write it."""
+    """An IP address of 4 or 16 bytes, shown in text notation."""
 
     def from_wire(self, value: Msgpack) -> Any:
         """Return the address as text; bytes of another length as they are."""
@@ -63,10 +63,10 @@ class GoMap(KeyedPacket):
 
     @classmethod
     def unpack(cls, data: bytes) -> tuple[dict[str, Any], bytes]:
-        """Return the map that `data` begins with, its values still packed.
+        """Return the map at the start of `data`, with its values still encoded.
 
-        Raises `Incomplete` if it does not end there. Raises `RemoteProtocolError` or
-        `msgspec.MsgspecError` if it is no map of memberlist's.
+        Raises `Incomplete` if it is truncated, and `RemoteProtocolError` or
+        `msgspec.MsgspecError` if it is not a memberlist map.
         """
         end = end_of(data)
         if end == INCOMPLETE:
@@ -77,5 +77,5 @@ class GoMap(KeyedPacket):
 
     @classmethod
     def pack(cls, values: dict[str, Any]) -> bytes:
-        """Return the map, its keys in the order of the fields."""
+        """Encode the map, with its keys in field order."""
         return msgspec.msgpack.encode(values)

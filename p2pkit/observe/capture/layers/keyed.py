@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: GPL-2.0-only
 
-"""Packets that are maps: what is said under a name, and what is not there is None.
+"""Scapy packets whose wire format is a map; a field with no key in it is None.
 
-Bencoded dictionaries, memberlist's msgpack and the kit's own messages are all maps, and
-scapy's fields stand one after another. Here the first field of a map reads and writes
-the whole of it, and the others take what is theirs; so everything that scapy does with
-fields (`show`, `copy`, comparing, changing one and building again) goes on as usual.
+Bencoded dictionaries, memberlist's msgpack and p2pkit's own messages are all maps, but
+scapy's fields are sequential. Here the first field decodes and encodes the whole map,
+and the others pick their values from it. So scapy's usual operations (`show`, `copy`,
+comparison, changing a field and rebuilding) still work.
 """
 
 from __future__ import annotations
@@ -19,19 +19,19 @@ from scapy.packet import Packet
 from scapy.volatile import RandBin, RandNum
 
 EXTRA = "extra"
-"""The field that takes what stands under no known name: a dictionary."""
+"""The name of the field that collects unknown keys in a dictionary."""
 
 
 class KeyedField(Field[Any, Any]):
-    """One value of a map, as it is; None where the map does not have it.
+    """One unconverted value of a map; None if the key is absent.
 
-    `name`: of the field, and of the value in the map unless `key` says otherwise.
-    `default`: what a packet that is built has there. `key`: the name in the map.
-    `auto`: works a value out of the packet when it is built and none was given.
+    `name`: the field name, and the default key. `default`: the value in a newly built
+    packet. `key`: the key in the map. `auto`: computes the value from the packet at
+    build time, if none was given.
     """
 
     __slots__ = ["auto", "key"]
-    islist = 1  # a list is one value, and not one packet for each of its items
+    islist = 1  # a list is one value; scapy must not expand it into packets
 
     def __init__(
         self,
@@ -45,22 +45,22 @@ class KeyedField(Field[Any, Any]):
         super().__init__(name, default, "s")
 
     def from_wire(self, value: Any) -> Any:
-        """Return what the packet holds for a value of the map."""
+        """Convert a map value to the field's internal value."""
         return value
 
     def to_wire(self, value: Any) -> Any:
         return value
 
     def i2repr(self, pkt: Packet | None, x: Any) -> str:
-        """Return the value as Python writes it."""
+        """Return the value's ``repr``."""
         return repr(x)
 
     def do_copy(self, x: Any) -> Any:
-        """Copy all of a value: a list may hold lists."""
+        """Deep-copy a value, since lists may be nested."""
         return copy.deepcopy(x)
 
     def randval(self) -> Any:
-        """Return bytes of chance, for `fuzz`."""
+        """Return random bytes, for `fuzz`."""
         return RandBin(RandNum(0, 24))
 
 
@@ -72,7 +72,7 @@ class TextField(KeyedField):
 
 
 class HexField(TextField):
-    """A byte string shown in hex; a number is taken for an id of 160 bits."""
+    """A byte string shown in hex; an integer is converted to a 160-bit id."""
 
     def any2i(self, pkt: Packet | None, x: Any) -> Any:
         if isinstance(x, int):
@@ -84,12 +84,12 @@ class HexField(TextField):
 
 
 class Keyed(ConditionalField):
-    """The place of a keyed field among the fields of a packet."""
+    """Wraps a keyed field for use in a packet's `fields_desc`."""
 
     fld: KeyedField
 
     def getfield(self, pkt: Any, s: bytes) -> tuple[bytes, Any]:
-        """Take this field's value out of the map; the first one reads the map."""
+        """Pop this field's value from the map; the first field decodes the map."""
         field = self.fld
         if pkt.keyed[0] is self:
             pkt.unread, s = pkt.unpack(s)
@@ -105,7 +105,7 @@ class Keyed(ConditionalField):
 
 
 def keyed(*fields: KeyedField) -> list[Any]:
-    """Return fields of a map, and one for the rest, as `fields_desc` has them."""
+    """Return the `fields_desc` of a map, with an extra field for unknown keys."""
     every = (*fields, KeyedField(EXTRA))
     return [Keyed(field, _holds(field.name)) for field in every]
 
@@ -149,11 +149,11 @@ class KeyedPacket(Packet):
         return values | (self.getfieldval(EXTRA) or {})
 
     def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
-        """Say that what follows a map belongs to the next packet."""
+        """Leave the bytes after the map for the next packet."""
         return b"", s
 
-    # Scapy notices a change one level down; a contact in a list in an answer is
-    # three. What a packet inside builds to tells of any change.
+    # Scapy detects changes only one level deep, but a contact in a list in a response
+    # is three deep. Comparing the nested packets' bytes detects any change.
     def _raw_packet_cache_field_value(
         self, fld: Any, val: Any, copy: bool = False
     ) -> Any:

@@ -2,11 +2,11 @@
 # scapy.contrib.description = p2pkit's own messages: msgpack, and frames of them
 # scapy.contrib.status = loads
 
-"""The kit's own messages for scapy: tagged msgpack, each field by its own name.
+"""Scapy layers for p2pkit's own messages: tagged msgpack with named fields.
 
-A protocol without a wire of its own speaks frozen structs in msgpack, so its packets
-are made from these: the class `Tell` of a rumor becomes a packet `Tell` with its own
-fields. On a stream each message follows its length, which is a `Frame`.
+A protocol with no custom wire format sends frozen structs as msgpack, so its layers are
+generated from those: the rumor message `Tell` becomes a packet class `Tell` with the
+same fields. On a stream each message has a length prefix, the `Frame` layer.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from scapy.packet import Packet, Padding
 from p2pkit.core import Message
 from p2pkit.observe.capture.layers.keyed import KeyedField, KeyedPacket, keyed
 
-# Messages on a stream: what scapy asks a layer to cut it by.
+# Stream reassembly: the hooks that scapy uses to split a stream into messages.
 #
-# Scapy's `StreamSocket` wants one message at a time. Its `TCPSession` stacks all that a
-# segment completes, and loses its place (2.8.0) if these are more than two and a part
-# of another follows; so it gets them stacked already, with nothing left but that part.
+# Scapy's `StreamSocket` wants one message at a time. Its `TCPSession` stacks all
+# messages that a segment completes, and loses its position (2.8.0) if more than two are
+# followed by a partial one. So it gets them already stacked, plus that remainder.
 
 MAX_STACKED = 200
-"""Messages stacked in one packet at most: scapy goes through them by recursion."""
+"""Maximum messages stacked in one packet, because scapy traverses them recursively."""
 
 
 class StreamLayer(Packet):
@@ -36,9 +36,9 @@ class StreamLayer(Packet):
 
     @classmethod
     def message_bytes(cls, data: bytes) -> int:
-        """Return how long the message is that `data` begins with; 0 if it does not say.
+        """Return the length of the first message in `data`, or 0 if not yet known.
 
-        What is returned may be more than is there yet.
+        The result may exceed the number of bytes received so far.
         """
         raise NotImplementedError
 
@@ -46,14 +46,14 @@ class StreamLayer(Packet):
     def tcp_reassemble(
         cls, data: bytes, metadata: dict[str, Any], session: dict[str, Any]
     ) -> Packet | None:
-        """Return the first message of a stream, once all of it is there."""
+        """Return the first message of a stream, once it is complete."""
         whole = cls.message_bytes(data)
         if not 0 < whole <= len(data):
             if whole:
                 metadata["tcp_min_len"] = whole
             return None
         packet, rest = cls(data[:whole]), data[whole:]
-        if "ident" in metadata:  # a `TCPSession` asks
+        if "ident" in metadata:  # called by a `TCPSession`
             rest = cls._stack(packet, rest)
         if rest:
             packet.add_payload(Padding(rest))
@@ -75,11 +75,11 @@ TAG = "type"
 LENGTH_BYTES = 4
 
 MAX_FRAME_BYTES = 1 << 24
-"""Longest frame waited for: none of the kit's protocols comes near it."""
+"""Maximum frame size to reassemble, far above what any p2pkit protocol sends."""
 
 
 class KitMessage(KeyedPacket):
-    """One message of the kit, of a class that is not known here."""
+    """A p2pkit message of an unknown class."""
 
     name = "p2pkit message"
     fields_desc = keyed(KeyedField(TAG))
@@ -91,16 +91,16 @@ class KitMessage(KeyedPacket):
 
     @classmethod
     def unpack(cls, data: bytes) -> tuple[dict[str, Any], bytes]:
-        """Return the map that `data` is.
+        """Decode `data` as a msgpack map.
 
-        Raises `ValueError` or `msgspec.MsgspecError` if it is no msgpack, or no map
-        from text.
+        Raises `ValueError` or `msgspec.MsgspecError` unless it is a map with string
+        keys.
         """
         return msgspec.msgpack.decode(data, type=dict[str, Any]), b""
 
     @classmethod
     def pack(cls, values: dict[str, Any]) -> bytes:
-        """Return a map in msgpack, the tag first as the kit writes it."""
+        """Encode a map as msgpack, with the tag first as p2pkit writes it."""
         return msgspec.msgpack.encode(values)
 
     def mysummary(self) -> str:
@@ -108,11 +108,11 @@ class KitMessage(KeyedPacket):
 
 
 class Frame(StreamLayer):
-    """A message on a stream, after its length in four bytes."""
+    """A message on a stream, with a four-byte length prefix."""
 
     name = "p2pkit frame"
     fields_desc = [IntField("length", None)]
-    show_summary = False  # what it holds says it all
+    show_summary = False  # the payload's summary is enough
     message: ClassVar[type[Packet]] = KitMessage
 
     def default_payload_class(self, payload: bytes) -> type[Packet]:
@@ -128,9 +128,9 @@ class Frame(StreamLayer):
 
     @classmethod
     def message_bytes(cls, data: bytes) -> int:
-        """Return the length and what it counts.
+        """Return the frame's length, including its prefix.
 
-        Raises `ValueError` if it is more than any message has.
+        Raises `ValueError` if it exceeds the maximum frame size.
         """
         if len(data) < LENGTH_BYTES:
             return 0
@@ -143,15 +143,15 @@ class Frame(StreamLayer):
 
 @lru_cache(maxsize=64)
 def layers_for(protocol_name: str, *types: type[Message]) -> type[KitMessage]:
-    """Return the layer of a protocol's messages, made once.
+    """Return the cached scapy layer for a protocol's messages.
 
-    `protocol_name`: what summaries call it. `*types`: its message classes; each becomes
-    a packet class of the same name.
+    `protocol_name`: the name used in summaries. `*types`: its message classes; each
+    becomes a packet class of the same name.
     """
     kinds = {one.__name__: _layer(protocol_name, one) for one in types}
     body: dict[str, Any] = {"kinds": kinds, "name": protocol_name}
     body |= {"__module__": __name__, "__doc__": f"A message of {protocol_name}."}
-    # Scapy calls the hook of the very class, and none that is inherited.
+    # Scapy calls only a hook defined on the class itself, not an inherited one.
     body["dispatch_hook"] = KitMessage.__dict__["dispatch_hook"]
     return type(f"{protocol_name}Message", (KitMessage,), body)
 
@@ -179,5 +179,5 @@ def _layer(protocol_name: str, kind: type[Message]) -> type[KitMessage]:
 
 
 def _free(name: str) -> str:
-    """Return a name that scapy's packets do not use themselves, such as `payload_`."""
+    """Append an underscore to a name that `Packet` already uses, as in `payload_`."""
     return f"{name}_" if hasattr(Packet, name) else name

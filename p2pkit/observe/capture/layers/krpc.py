@@ -3,10 +3,10 @@
 # scapy.contrib.status = loads
 """KRPC: bencoded dictionaries in datagrams, for scapy.
 
-Fields are called as in the specifications: `t`, `y`, `q`, `a`, `r` and `e` in BEP 5,
+Field names follow the specifications: `t`, `y`, `q`, `a`, `r` and `e` in BEP 5,
 `v` and `ip` in BEP 5 and 42, `ro` in BEP 43, and within `a` and `r` those of BEP 5, 32,
-33, 44 and 51. Bencoding is strict here, as it is in the kit: what is not exactly one
-dictionary in canonical form stays `Raw`.
+33, 44 and 51. Bencoding is strict here, as it is in the kit: anything but exactly one
+canonical dictionary stays `Raw`.
 
 >>> KRPC(y="q", q="ping", t="aa", a={"id": 7}).build()[:12]
 b'd1:ad2:id20:'
@@ -66,7 +66,7 @@ class CompactPeer6(Packet):
 
 
 class ContactsField(KeyedField):
-    """Contacts in one string; what is left of a cut-off one is `Raw`."""
+    """Contacts concatenated in one string; a truncated last one is `Raw`."""
 
     __slots__ = ["kind", "size"]
     holds_packets = 1
@@ -88,7 +88,7 @@ class ContactsField(KeyedField):
 
 
 class PeersField(KeyedField):
-    """Peers in a list of strings; one of an odd length is `Raw`."""
+    """Peers in a list of strings; one of an unexpected length is `Raw`."""
 
     holds_packets = 1
 
@@ -101,7 +101,7 @@ class PeersField(KeyedField):
 
 
 class DictionaryField(KeyedField):
-    """A dictionary inside a dictionary; a Python one is taken for it."""
+    """A nested dictionary; also accepts a Python dict as its value."""
 
     __slots__ = ["kind"]
     islist, holds_packets = 0, 1
@@ -125,7 +125,7 @@ class Dictionary(KeyedPacket):
 
     @classmethod
     def unpack(cls, data: bytes) -> tuple[dict[str, Any], bytes]:
-        """Return the dictionary that `data` is; keys as Latin-1, which loses nothing.
+        """Decode `data` as a dictionary, with its keys as lossless Latin-1.
 
         Raises `RemoteProtocolError` or `ValueError` if it is anything else.
         """
@@ -142,7 +142,7 @@ class Dictionary(KeyedPacket):
 
 
 class KRPCArguments(Dictionary):
-    """What a query says: the dictionary under `a`."""
+    """The arguments of a query: the dictionary under `a`."""
 
     name = "KRPC arguments"
     fields_desc = keyed(
@@ -165,7 +165,7 @@ class KRPCArguments(Dictionary):
 
 
 class KRPCReturn(Dictionary):
-    """What an answer says: the dictionary under `r`."""
+    """The return values of a response: the dictionary under `r`."""
 
     name = "KRPC return values"
     fields_desc = keyed(
@@ -203,16 +203,16 @@ class KRPC(Dictionary):
     )
 
     def hashret(self) -> bytes:
-        """Return the transaction id, which an answer repeats."""
+        """Return the transaction id, which a response echoes."""
         return bytes(self.t or b"")
 
     def answers(self, other: Packet) -> int:
-        """Say whether this is the answer to, or the error for, a query."""
+        """Return whether this is the response or error for the query `other`."""
         is_answer = isinstance(other, KRPC) and other.y == b"q" and self.y != b"q"
         return int(is_answer and self.t == other.t)
 
     def mysummary(self) -> str:
-        """Say which message it is, and how much is in it."""
+        """Return the message type, with its target or its number of results."""
         if self.y == b"q":
             about = getattr(self.a, "target", None) or getattr(self.a, "info_hash", b"")
             words = ["KRPC query", _text(self.q), (about or b"").hex()[:8]]

@@ -5,7 +5,7 @@ r"""memberlist for scapy: a type byte, then a map whose keys are Go's field name
 
 Datagrams may be wrapped: a label, then a checksum, then a compression, then a compound
 of several messages. On a stream a push/pull is a header, one map for each member, and
-bytes of the application. Encrypted messages are named and not opened.
+bytes of the application. Encrypted messages are identified but not decrypted.
 
 >>> MemberlistPing(SeqNo=1, Node="n07").build()
 b'\x00\x82\xa5SeqNo\x01\xa4Node\xa3n07'
@@ -41,11 +41,11 @@ TYPES = {
 }  # fmt: skip
 STATES = {0: "alive", 1: "suspect", 2: "dead", 3: "left"}
 MAX_EXPANDED_BYTES = 2 << 20
-"""What a compressed message may come to, as in the kit's own codec."""
+"""Maximum decompressed size of a message, as in p2pkit's own codec."""
 
 
 class Memberlist(StreamLayer):
-    """Any message; given bytes, it becomes the class that their first one names."""
+    """Any memberlist message; dissection dispatches on the first byte."""
 
     name = "memberlist"
     fields_desc = [ByteEnumField("MessageType", 0, TYPES)]
@@ -60,7 +60,7 @@ class Memberlist(StreamLayer):
 
     @classmethod
     def message_bytes(cls, data: bytes) -> int:
-        """Read the message, which has an end but no length."""
+        """Return the message's length by parsing it; it has no length field."""
         try:
             found = cls(data) if data else None
         except Incomplete:
@@ -79,11 +79,11 @@ class Message(GoMap):
         return f"memberlist {TYPES[self.number]} {name}".strip()
 
     def hashret(self) -> bytes:
-        """Return the number of a probe, which its ack repeats."""
+        """Return a probe's sequence number, which its ack echoes."""
         return str(getattr(self, "SeqNo", "")).encode()
 
     def answers(self, other: Packet) -> int:
-        """Say whether this is the ack or nack of a probe, or a table for a table."""
+        """Return whether this is a probe's ack or nack, or a push/pull's reply."""
         if isinstance(self, MemberlistPushPull):
             return int(isinstance(other, MemberlistPushPull))
         is_probe = isinstance(other, MemberlistPing | MemberlistIndirectPing)
@@ -99,14 +99,14 @@ SOURCE = Host("SourceAddr"), Value("SourcePort"), Text("SourceNode")
 
 
 class MemberlistPing(Message):
-    """A probe; the source is told since memberlist 0.2.4."""
+    """A probe; the source fields exist since memberlist 0.2.4."""
 
     name, number = "memberlist ping", 0
     fields_desc = _message(0, Value("SeqNo", 0), Text("Node"), *SOURCE)
 
 
 class MemberlistIndirectPing(Message):
-    """Ask somebody else for me."""
+    """A request to probe another member on the sender's behalf."""
 
     name, number = "memberlist indirectPing", 1
     fields_desc = _message(
@@ -116,21 +116,21 @@ class MemberlistIndirectPing(Message):
 
 
 class MemberlistAckResp(Message):
-    """I am there."""
+    """The acknowledgment of a probe."""
 
     name, number = "memberlist ackResp", 2
     fields_desc = _message(2, Value("SeqNo", 0), Value("Payload"))
 
 
 class MemberlistSuspect(Message):
-    """It did not answer me."""
+    """A report that a member is suspected of having failed."""
 
     name, number = "memberlist suspect", 3
     fields_desc = _message(3, Value("Incarnation", 0), Text("Node"), Text("From"))
 
 
 class MemberlistAlive(Message):
-    """It is there, and this is where."""
+    """A report that a member is alive, with its address."""
 
     name, number = "memberlist alive", 4
     fields_desc = _message(
@@ -140,62 +140,62 @@ class MemberlistAlive(Message):
 
 
 class MemberlistDead(Message):
-    """It is gone, or says goodbye."""
+    """A report that a member has failed or left."""
 
     name, number = "memberlist dead", 5
     fields_desc = _message(5, Value("Incarnation", 0), Text("Node"), Text("From"))
 
 
 class MemberlistNackResp(Message):
-    """I am there, and whom you asked me to probe is silent."""
+    """A negative acknowledgment: the target of an indirect probe did not respond."""
 
     name, number = "memberlist nackResp", 11
     fields_desc = _message(11, Value("SeqNo", 0))
 
 
 class MemberlistErrResp(Message):
-    """Why a stream was not taken."""
+    """The reason why a stream was rejected."""
 
     name, number = "memberlist err", 13
     fields_desc = _message(13, Text("Error"))
 
 
 class MemberlistCompress(Message):
-    """A whole message in LZW; `expanded` opens it."""
+    """An LZW-compressed message; `expanded` decompresses it."""
 
     name, number = "memberlist compress", 9
     fields_desc = _message(9, Value("Algo", 0), Value("Buf"))
 
     def expanded(self) -> Packet:
-        """Return the message inside.
+        """Return the decompressed message.
 
-        Raises `RemoteProtocolError` if it is no LZW, or stands for more than 2 MiB.
+        Raises `RemoteProtocolError` if it is not valid LZW, or expands beyond 2 MiB.
         """
         return Memberlist(expand(self.Buf, MAX_EXPANDED_BYTES))
 
 
 class MemberlistUser(Memberlist):
-    """What the application above says to its like."""
+    """An application-defined message."""
 
     name = "memberlist user"
     fields_desc = [ByteEnumField("MessageType", 8, TYPES)]
 
 
 class MemberlistEncrypt(Memberlist):
-    """A message that only who has the key can read."""
+    """An encrypted message."""
 
     name = "memberlist encrypt"
     fields_desc = [ByteEnumField("MessageType", 10, TYPES)]
 
 
 class Wrapper(Packet):
-    """Base of what stands around a message."""
+    """Base class of layers that wrap a message."""
 
     def default_payload_class(self, payload: bytes) -> type[Packet]:
         return Memberlist
 
     def answers(self, other: Packet) -> int:
-        """Say whether what is inside answers `other`, whatever is around that."""
+        """Return whether the wrapped message answers `other`, ignoring wrappers."""
         inside = other.payload if isinstance(other, Wrapper) else other
         return self.payload.answers(inside)
 
@@ -214,7 +214,7 @@ class MemberlistCrc(Wrapper):
 
 
 class MemberlistLabel(Wrapper):
-    """The name of a cluster before the message, so that two do not mix."""
+    """A cluster label before the message, which keeps clusters separate."""
 
     name = "memberlist hasLabel"
     fields_desc = [
@@ -228,7 +228,7 @@ class Parts(PacketListField):
     """The messages of a compound, each as long as `Lengths` says."""
 
     def getfield(self, pkt: Any, s: bytes) -> tuple[bytes, list[Any]]:
-        """Cut the messages off; one that does not decode is `Raw`."""
+        """Split off the messages; one that does not decode is `Raw`."""
         parts: list[Packet] = []
         for length in pkt.Lengths:
             part, s = s[:length], s[length:]
@@ -240,14 +240,14 @@ class Parts(PacketListField):
 
 
 class Lengths(FieldListField):
-    """How long each message of a compound is; counted where nobody said."""
+    """The length of each message in a compound; computed if not given."""
 
     def addfield(self, pkt: Any, s: bytes, val: Any) -> bytes:
         return super().addfield(pkt, s, val or [len(one) for one in pkt.Messages])
 
 
 class MemberlistCompound(Packet):
-    """Several messages in one datagram: claims ride on probes."""
+    """Several messages in one datagram, used to piggyback updates on probes."""
 
     name = "memberlist compound"
     fields_desc = [
@@ -258,7 +258,7 @@ class MemberlistCompound(Packet):
     ]
 
     def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
-        """Say that nothing that belongs to it follows."""
+        """Treat all remaining bytes as padding."""
         return b"", s
 
     def mysummary(self) -> str:
@@ -280,10 +280,7 @@ class NodeStates(PacketListField):
     """The members of a push/pull, as many as its header says."""
 
     def getfield(self, pkt: Any, s: bytes) -> tuple[bytes, list[Any]]:
-        """Read one after the other.
-
-        Raises `Incomplete` if the last ones are not there.
-        """
+        """Parse the member states in order; raise `Incomplete` if truncated."""
         states: list[Packet] = []
         for _ in range(pkt.Nodes or 0):
             one = PushNodeState(s, _internal=1)
@@ -294,7 +291,7 @@ class NodeStates(PacketListField):
 
 
 class UserState(StrLenField):
-    """What the application adds to a push/pull."""
+    """The application state appended to a push/pull."""
 
     def getfield(self, pkt: Any, s: bytes) -> tuple[bytes, bytes]:
         """Take as many bytes as the header says."""
@@ -306,7 +303,7 @@ class UserState(StrLenField):
 
 
 class MemberlistPushPull(Message):
-    """All that one member believes; answered with the same."""
+    """A member's full membership state; the peer replies with its own."""
 
     name, number = "memberlist pushPull", 6
     fields_desc = [

@@ -19,7 +19,7 @@ HEADER_BYTES = 4
 
 
 class Napster(StreamLayer):
-    """One message; what it says follows as it is."""
+    """A message header; the body follows undecoded."""
 
     name = "Napster"
     fields_desc = [
@@ -34,7 +34,7 @@ class Napster(StreamLayer):
         return HEADER_BYTES + int.from_bytes(data[:2], "little")
 
     def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
-        """Say where the message ends."""
+        """Split the payload from the messages that follow."""
         return s[: self.Length], s[self.Length :] or None
 
     def mysummary(self) -> str:

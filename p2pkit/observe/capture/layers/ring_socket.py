@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: GPL-2.0-only
 
-"""The ring as a socket of scapy's, so that `sniff` and `AsyncSniffer` work on it.
+"""A scapy socket backed by a packet ring, for `sniff` and `AsyncSniffer`.
 
-Scapy's own sockets lose packets from two thousand a second on, and say nothing. A ring
-keeps them while scapy takes its time, and counts what it could not keep.
+Scapy's own sockets silently drop packets above about 2,000 per second. A ring buffers
+them while scapy is busy, and counts those that it drops.
 """
 
 from __future__ import annotations
@@ -36,18 +36,18 @@ from p2pkit.observe.capture.ring import (
 )
 
 BLOCKS = 16
-"""MiB of a ring that somebody looks at live: some 80,000 small packets."""
+"""Ring size in MiB for live sniffing: about 80,000 small packets."""
 
 MAX_WAIT_S = 0.05
-"""How long `select` waits at most: scapy looks between two calls whether to stop."""
+"""Maximum wait in `select`; scapy checks whether to stop only between calls."""
 
 
 class RingSocket(SuperSocket):
-    """What an interface carries, each packet once.
+    """A receive-only socket that returns each packet on an interface once.
 
-    `sock`: a raw packet socket of protocol 0; may come from another network namespace.
-    It is closed with this one, also if there can be none. `interface`: whose packets.
-    `blocks`: size of the ring in MiB. Raises `CaptureError` if the kernel refuses the
+    `sock`: a raw packet socket of protocol 0, possibly from another network namespace;
+    it is closed with this one, or if construction fails. `interface`: where to capture.
+    `blocks`: the ring size in MiB. Raises `CaptureError` if the kernel refuses the
     ring, or has no such interface.
     """
 
@@ -60,7 +60,7 @@ class RingSocket(SuperSocket):
         self.ins, self.outs, self.iface = sock, None, interface
         self._seen, self.received = Seen(), 0
         self._waiting: deque[RingPacket] = deque()
-        self.closed = True  # until there is a ring: scapy closes what is half made
+        self.closed = True  # until the ring exists: scapy closes half-built sockets
         try:
             self._ring = _begun(sock, interface, blocks)
         except BaseException:
@@ -79,22 +79,19 @@ class RingSocket(SuperSocket):
         return Ether, found.data, EDecimal(found.at_ns) / 10**9
 
     def send(self, x: Packet) -> int:
-        """Refuse: a ring only hears.
-
-        Raises `OSError` always.
-        """
+        """Raise `OSError`: a ring socket can only receive."""
         reason = "a ring socket can only receive: use cluster.send_packet(...)"
         raise OSError(reason)
 
     def stats(self) -> Seen:
-        """Return what the kernel has counted so far, lost packets among it."""
+        """Return the kernel's counters so far, including dropped packets."""
         if not self.closed:
             more = kernel_counts(self.ins)
             self._seen = Seen(*map(operator.add, self._seen, more))
         return self._seen
 
     def has_received(self, packets: int) -> bool:
-        """Whether so many packets have been received, or were lost."""
+        """Return whether at least this many packets were received or dropped."""
         return self.received + self.stats().dropped >= packets
 
     def close(self) -> None:
@@ -140,24 +137,24 @@ def _begun(sock: socket.socket, interface: str, blocks: int) -> Ring:
     return ring
 
 
-# A sniffer that begins when it says so, and ends with all that it has heard.
+# A sniffer that loses no packets at its start or stop.
 #
-# Scapy's `AsyncSniffer` opens its socket in its thread, so the first packets may pass
-# before it hears, and it throws away what waits in the kernel when it is stopped.
+# Scapy's `AsyncSniffer` opens its socket in its thread, so it may miss the first
+# packets, and it discards those still queued in the kernel when it is stopped.
 
 START_S = 10.0
-"""How long a thread may take to begin on a busy machine."""
+"""Timeout for the sniffer thread to start, allowing for a busy machine."""
 
 END_S = 5.0
-"""How long the next of the packets that have passed is waited for at the end."""
+"""Timeout for each remaining packet while draining the ring at the end."""
 
 
 class Sniffer(AsyncSniffer):
-    """Packets from `start` to `stop`, or inside a ``with`` block.
+    """Captures packets from `start` to `stop`, or inside a ``with`` block.
 
-    `sock`: what it hears; it is closed at the end. `**options`: as for scapy's
+    `sock`: the socket to read; it is closed at the end. `**options`: as for scapy's
     `AsyncSniffer`: ``count``, ``prn``, ``lfilter``, ``store``, ``stop_filter``,
-    ``session``. `results`: the packets, once it has ended.
+    ``session``. `results`: the packets, once it has stopped.
     """
 
     def __init__(self, sock: RingSocket, **options: Any) -> None:
@@ -167,9 +164,9 @@ class Sniffer(AsyncSniffer):
         )
 
     def start(self) -> None:
-        """Begin to hear; returns when it does.
+        """Start sniffing, and return once the thread is receiving.
 
-        Raises `CaptureError` if its thread does not begin.
+        Raises `CaptureError` if the thread does not start.
         """
         super().start()
         if not self._began.wait(START_S):
@@ -177,7 +174,7 @@ class Sniffer(AsyncSniffer):
             raise CaptureError(reason) from self.exception
 
     def stop(self, join: bool = True) -> PacketList | None:
-        """End, and return the packets that had passed until now."""
+        """Drain the ring, stop, and return the packets captured so far."""
         passed, deadline = self._sock.stats().packets, time.monotonic() + END_S
         while self.running and not self._sock.has_received(passed):
             if self.thread is None or time.monotonic() > deadline:

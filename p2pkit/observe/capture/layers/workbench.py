@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-only
-"""Scapy's tools on one cluster: dial a node, ask it, sniff, craft.
+"""Scapy tools for one cluster: connect to a node, query it, sniff, craft packets.
 
-Whoever gives a message alone asks as any peer would, over an ordinary socket that takes
-no rights. Whoever builds IP headers needs a network of the cluster's own, and gets
-nowhere but to its nodes.
+A bare message is sent as any peer would send it, over an unprivileged socket. Packets
+with IP headers require the cluster's private network, and can reach only its nodes.
 """
 
 from __future__ import annotations
@@ -32,25 +31,25 @@ __all__ = ["Packet", "PacketList", "SimpleSocket", "Sniffer", "Workbench"]
 OpenSocket = Callable[[int, int, int], socket.socket]
 
 OWN_HOST = "127.0.0.1"
-"""Where we ask from: a socket bound there cannot leave the machine."""
+"""The source host of requests: a socket bound to it cannot leave the machine."""
 
 HEADERS = ("Ether", "IP", "IPv6", "UDP", "TCP")
-"""Layers below a message; by name, for not all of them are loaded."""
+"""Layers below a message, by name because not all of them are imported."""
 
 MAX_CRAFTED = 1000
-"""Packets that one call sends at most."""
+"""Maximum number of packets that one call sends."""
 
 DIAL_S = 5.0
-"""How long a node may take to accept a stream."""
+"""Timeout for a node to accept a stream."""
 
 
 class Workbench:
-    """What scapy needs to know of a cluster.
+    """Scapy's access to the nodes of one cluster.
 
-    `open_socket`: opens a socket in the network of the nodes. `targets`: the nodes.
-    `protocol_class`: what they run. `taken`: the filter that takes the cluster's
-    packets only; not needed in a network of its own. `admit`: called with each bound
-    socket that expects answers.
+    `open_socket`: opens a socket in the nodes' network. `targets`: the nodes.
+    `protocol_class`: their protocol. `taken`: a BPF filter that matches only the
+    cluster's packets; not needed in a private network. `admit`: called with each bound
+    socket that expects responses.
     """
 
     def __init__(
@@ -69,11 +68,11 @@ class Workbench:
         )
 
     def bind(self, owner: object) -> None:
-        """Have packets of these nodes dissected while somebody holds `owner`."""
+        """Bind the protocol's layers to the nodes' ports while `owner` lives."""
         keep_bound(owner, {port for _, port in self._targets}, self._layers)
 
     def dial(self, address: Address, stream: bool | None = None) -> SimpleSocket:
-        """Return a scapy socket to a node, as any peer could have one.
+        """Return a scapy socket connected to a node as an ordinary peer.
 
         Raises `ForbiddenTarget` if no node of the cluster listens there. Raises
         `PeerUnreachable` if it does not accept a stream.
@@ -97,23 +96,23 @@ class Workbench:
     def ask(
         self, message: Packet, address: Address, timeout_s: float, stream: bool | None
     ) -> Packet | None:
-        """Send a message alone; return its answer, None if none comes in time."""
+        """Send a bare message; return its response, or None on timeout."""
         with self.dial(address, stream) as peer:
             return peer.sr1(message, timeout=timeout_s, verbose=False, chainEX=True)
 
     def tell(
         self, messages: Packet | Iterable[Packet], address: Address, stream: bool | None
     ) -> int:
-        """Send messages alone, over one socket; return how many."""
+        """Send bare messages over one socket; return how many were sent."""
         with self.dial(address, stream) as peer:
             return sum(1 for one in _each(messages) if peer.send(one))
 
     def ask_crafted(
         self, packet: Packet, address: Address | None, timeout_s: float
     ) -> Packet | None:
-        """Send a packet with its IP header; return its answer, as the ring hears it.
+        """Send a packet with its IP header; return the response seen by the ring.
 
-        Where nothing else is said it comes from a socket of our own.
+        The source address defaults to that of a temporary local socket.
         """
         with ExitStack() as ends:
             own = ends.enter_context(self._own_socket())
@@ -136,18 +135,18 @@ class Workbench:
             return len(finished)
 
     def sniffer(self, **options: Any) -> Sniffer:
-        """Return a sniffer of what the nodes send and hear; it has not begun."""
+        """Return an unstarted sniffer for the nodes' traffic."""
         return Sniffer(RingSocket(self._packet_socket()), **options)
 
     def sniff(self, timeout_s: float | None, **options: Any) -> PacketList:
         """Sniff until ``count`` packets, `timeout_s`, or Ctrl-C."""
-        # Ctrl-C ends it as in scapy: what was heard so far is the result.
+        # As in scapy, Ctrl-C stops it and returns the packets captured so far.
         with self.sniffer(**options) as sniffer, suppress(KeyboardInterrupt):
             sniffer.join(timeout_s)
         return sniffer.results or PacketList()
 
     def _own_socket(self, kind: int = socket.SOCK_DGRAM) -> socket.socket:
-        """Return a socket that is bound to an address at which nodes may answer."""
+        """Return a socket bound to an address that nodes may reply to."""
         sock = self._open_socket(socket.AF_INET, kind, 0)
         try:
             sock.bind((OWN_HOST, 0))
@@ -173,11 +172,11 @@ class Workbench:
 
 
 class CraftedSocket(RingSocket):
-    """Sends IP packets to nodes of a cluster, and hears what goes between them.
+    """Sends IP packets to the nodes of a cluster, and receives their traffic.
 
-    `hears`: a raw packet socket, see `RingSocket`. `outlet`: looks at each packet
-    before it leaves; it is closed with this one. Raises `CaptureError` if there can be
-    no ring; both are closed then.
+    `hears`: a raw packet socket; see `RingSocket`. `outlet`: validates each packet
+    before sending it, and is closed with this socket. Raises `CaptureError`, after
+    closing both, if the ring cannot be created.
     """
 
     desc = "crafted packets among the nodes of one cluster"
@@ -193,7 +192,7 @@ class CraftedSocket(RingSocket):
     def send(self, x: Packet) -> int:
         """Send one packet; return its length in bytes.
 
-        It is built once: a packet with a random field is another one each time.
+        It is built once: a packet with a random field differs on every build.
 
         Raises `ForbiddenTarget` if it is not a plain packet between nodes.
         """
@@ -212,25 +211,25 @@ class CraftedSocket(RingSocket):
 
 
 def has_headers(packets: Packet | Iterable[Packet]) -> bool:
-    """Whether packets begin below the message: with a link, an address, or ports."""
+    """Return whether any packet has a link, network or transport header."""
     if not isinstance(packets, Packet):
         return any(map(has_headers, packets))
     return any(packets.haslayer(name) for name in HEADERS)
 
 
 def built(packets: Iterable[Packet]) -> list[bytes]:
-    """Return the bytes of every packet that is meant, each built once."""
+    """Expand packet templates, and build each resulting packet once."""
     return [bytes(one) for one in _each(packets)]
 
 
 def datagram(protocol_class: Any, source: Address, to: Address, data: bytes) -> Packet:
-    """Return the packet that would carry a message of virtual time."""
+    """Build the IP packet that would carry a message sent in virtual time."""
     headers = IP(src=source[0], dst=to[0]) / UDP(sport=source[1], dport=to[1])
     return headers / layers_of(protocol_class).datagram(data)
 
 
 def _each(packets: Packet | Iterable[Packet]) -> list[Packet]:
-    """Return every packet that is meant: a field may hold a list, or a network."""
+    """Expand packet templates, whose fields may hold a list or a subnet."""
     given = [packets] if isinstance(packets, Packet) else packets
     meant = list(islice((one for some in given for one in some), MAX_CRAFTED + 1))
     if len(meant) > MAX_CRAFTED:
@@ -243,7 +242,7 @@ def _each(packets: Packet | Iterable[Packet]) -> list[Packet]:
 
 
 def _addressed(packet: Packet, here: Address, there: Address | None) -> Packet:
-    """Return the packet with the addresses that its maker left open."""
+    """Return a copy of the packet with its unset addresses and ports filled in."""
     whole = packet.copy()
     header, ports = whole.getlayer(IP), whole.getlayer(UDP) or whole.getlayer(TCP)
     if header is None or ports is None:
