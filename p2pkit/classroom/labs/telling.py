@@ -1,4 +1,4 @@
-"""Reports: a verdict as its student reads it, as text and as HTML."""
+"""Rendering of a check's verdict for the student, as text and as HTML."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ from p2pkit.harness import Chart, Exchange, Finding, Overlay, Picture, Verdict
 from p2pkit.observe.frames import Flight
 
 SHORT = 60
-"""What was measured is told in more letters than this only where it is wrong."""
+"""Maximum length of a measured value that is shown for a passed finding."""
 
 WIDTH = "44em"
-"""Of a picture below its verdict: names in it are read without a magnifier."""
+"""Width of a verdict's picture: enough for its labels to be legible."""
 
 NO_PICTURES = "P2PKIT_NO_PICTURES"
-"""The variable that, if it is not empty, spares a notebook the drawing."""
+"""Environment variable that, if not empty, disables pictures in notebooks."""
 
 MARKS = {"yes": "&#10003;", "part": "&#9681;", "no": "&#10007;"}
-"""Signs that differ in gray print as well."""
+"""Symbols for passed, partly passed and failed; distinct in grayscale too."""
 
 COLORS = {"yes": "#1a8f5a", "part": "#b87900", "no": "#d9402a"}
 """Passed, partly passed and failed; legible on light and dark backgrounds."""
@@ -35,12 +35,12 @@ COLORS = {"yes": "#1a8f5a", "part": "#b87900", "no": "#d9402a"}
 
 @dataclass(frozen=True)
 class Told:
-    """A verdict on a check, ready to be shown."""
+    """A check with its verdict and points, ready for display."""
 
-    check: Check  # what was examined
-    verdict: Verdict  # what was found
-    points: float  # what it earns
-    note: str = ""  # what a reader should know first
+    check: Check  # the check that was run
+    verdict: Verdict  # its result
+    points: float  # points earned
+    note: str = ""  # a warning shown before the findings
 
     def __repr__(self) -> str:
         return "\n".join(self.lines())
@@ -67,7 +67,7 @@ class Told:
 
 
 class Line(str):
-    """A sentence that a notebook shows without quotes."""
+    """A string that a notebook shows without quotes."""
 
     __slots__ = ()
 
@@ -76,7 +76,7 @@ class Line(str):
 
 
 class NotYet:
-    """Why something cannot be done yet, as a notebook shows it."""
+    """A notebook display of the reason why a step cannot be run yet."""
 
     def __init__(self, error: LabError) -> None:
         self.error = error
@@ -92,7 +92,7 @@ class NotYet:
 
 @dataclass(frozen=True)
 class Drawn:
-    """A picture that a notebook shows, once there is something in it."""
+    """A picture for display in a notebook, or a placeholder while it is empty."""
 
     picture: Picture
 
@@ -108,7 +108,7 @@ class Drawn:
 
 
 def show(what: Any) -> None:
-    """Show something in the notebook; where there is none, nothing happens."""
+    """Display an object in the notebook; does nothing outside IPython."""
     ipython = sys.modules.get("IPython")
     if ipython is not None and ipython.get_ipython() is not None:
         from IPython.display import display
@@ -117,7 +117,7 @@ def show(what: Any) -> None:
 
 
 def told_html(check: Check, verdict: Verdict, points: float) -> str:
-    """Return a verdict as HTML without scripts and without anything to load."""
+    """Return a verdict as HTML without scripts or external resources."""
     mark = "yes" if points >= check.points else "part" if points else "no"
     parts = [
         f'<div style="border-left:4px solid {COLORS[mark]};padding:2px 12px;'
@@ -142,14 +142,14 @@ def told_html(check: Check, verdict: Verdict, points: float) -> str:
 
 
 def picture_html(picture: Picture) -> str:
-    """Return a picture as an image that a notebook shows untrusted too.
+    """Return a picture as an image that even an untrusted notebook shows.
 
-    Where nobody looks, as `NO_PICTURES` says, it is its title alone.
+    If `NO_PICTURES` is set, return only the title.
     """
     if os.environ.get(NO_PICTURES):
         return f"<p>{escape(picture.title)}</p>"
-    # What draws is loaded for who looks: code under examination runs without it, in
-    # processes that are forked by the thousand.
+    # Imported lazily: student code runs in thousands of forked processes, which do not
+    # need the drawing code.
     from p2pkit.view.svg import svg_image
 
     image = svg_image(svg_of(picture), picture.title)
@@ -157,17 +157,17 @@ def picture_html(picture: Picture) -> str:
 
 
 def _is_blank(picture: Picture) -> bool:
-    """Tell whether a picture would be dots alone, as of a run that never began."""
+    """Return whether a picture has only nodes, as for a run that never started."""
     return isinstance(picture, Overlay) and not picture.links and not picture.way
 
 
 def _ended(text: str) -> str:
-    """Return a sentence with the mark that ends it, once."""
+    """Return the text with a final period, unless it ends in punctuation."""
     return text if text.endswith((".", "?", "!")) else f"{text}."
 
 
 def prose(text: str) -> str:
-    """Return a sentence as HTML; what stands in backticks is code."""
+    """Return text as escaped HTML, with backticked spans as code."""
     return re.sub(r"`([^`]+)`", r"<code>\1</code>", escape(text))
 
 
@@ -203,19 +203,19 @@ def _lines(title: str, lines: list[str]) -> str:
     return f"<details open><summary>{title}</summary><pre>{text}</pre></details>"
 
 
-# Pictures of verdicts, as SVG that needs nothing and survives gray print.
+# Pictures of verdicts, as self-contained SVG that is legible in grayscale.
 #
-# Who draws is loaded with the first picture: examining needs none, and takes half the
-# time to begin.
+# The drawing libraries are imported with the first picture: checking does not need
+# them, and starts in half the time without.
 
 MOST_MARKS = 30
-"""Points of a curve from which on each has no mark of its own."""
+"""Maximum number of points of a curve that is drawn with markers."""
 
 LINK_COLOR = "#444444"
-"""Of links: an overlay's own gray is for crowds, and is lost beside a verdict."""
+"""Link color: the default gray suits large overlays and is too faint here."""
 
 FIGURE_SETTINGS = {"svg.hashsalt": "p2pkit", "svg.fonttype": "none"}
-"""The same figure is the same file, and letters stay letters."""
+"""Matplotlib settings for reproducible SVG files that keep text as text."""
 
 
 def svg_of(picture: Picture) -> str:
@@ -242,7 +242,7 @@ def _overlay(one: Overlay) -> str:
     shades = {name: place[group] for name, group in one.nodes.items()}
     drawn = compose(graph, None, "circle", shades)
     fills = {one.nodes[dot.name]: dot.fill for dot in drawn.dots}
-    # Shapes and shades name the groups; the ramp's numbers would name nothing.
+    # Shapes and shades identify the groups; the ramp's numbers would mean nothing.
     legend = tuple(
         entry._replace(color=fills.get(entry.text, entry.color))
         for entry in drawn.legend

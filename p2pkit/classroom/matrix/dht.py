@@ -66,7 +66,7 @@ def bad_reads(
 ) -> Outcome:
     """Measure the share of reads that miss the newest value of an attacked key.
 
-    `count` attackers of a `kind` on so many `machines` surround the key. A `signed`
+    `count` attackers of type `kind` on `machines` hosts surround the key. A `signed`
     value is published in two versions; any other is stored under its hash.
     """
     secret = seeded(seed, "publisher").randbytes(32)
@@ -113,8 +113,8 @@ def false_peers(
 ) -> Outcome:
     """Measure the share of false peers that readers get from a poisoned index.
 
-    The one attacker is a `holder` of the key, or far from it. The seeders announce
-    themselves, or a publisher lists them in a `signed` value.
+    The single attacker stores the key (`holder`) or is far from it. The seeders
+    announce themselves, or a publisher lists them in a `signed` value.
     """
     with _network(seed, **settings) as cluster:
         seeders, readers = cluster.honest[:SEEDERS], cluster.honest[-READERS:]
@@ -162,7 +162,7 @@ def spoofed_announcements(seed: int, attacked: bool, **settings: Any) -> Outcome
 
 
 class Credulous(Kademlia):
-    """Adds the sender of any query to its routing table, without a ping."""
+    """A node that adds any query's sender to its routing table, without a ping."""
 
     def _on_query(self, sender: Address, message: Answerable) -> None:
         self.peers.heard(Contact(message.sender_id, sender))

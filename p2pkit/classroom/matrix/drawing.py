@@ -12,7 +12,7 @@ from p2pkit.view import figures
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
-TILE_WIDTH, TILE_HEIGHT = 0.3, 0.56  # of a cell's
+TILE_WIDTH, TILE_HEIGHT = 0.3, 0.56  # relative to a cell
 
 KEY = (
     "Tiles from the left: harm (red), cost to the attacker (gray), cost to honest nodes"

@@ -1,4 +1,4 @@
-"""What the matrix is made of: an attack, a run of it, and the verdict on its runs."""
+"""Data model of the attack matrix: attacks, their outcomes, and tolerances."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from p2pkit.sim import SimNode, Simulation
 NO_ATTACK, NO_DEFENSE = "no attack", "no defense"
 
 MIN_HARM = 0.05
-"""Less harm without an attack counts as this much, so that doubling nothing fails."""
+"""Floor on the baseline harm, so that an attack cannot pass by doubling zero."""
 
 MAX_HARMLESS = 1.1
-"""Maximum harm of an attack that is listed as harmless, over that without it."""
+"""Maximum harm of an attack listed as harmless, relative to the baseline."""
 
 
 class Limit(NamedTuple):
-    """The tolerance of a mean harm."""
+    """A bound that the mean harm must stay above or below."""
 
     side: Literal["above", "below"]
     value: float
@@ -42,7 +42,7 @@ class Attack:
     system: str
     name: str
     harm: str  # what is measured
-    run: Callable[..., Outcome]  # of a seed, whether the attack is on, and settings
+    run: Callable[..., Outcome]  # takes (seed, attacked, **settings)
     off: Mapping[str, Any] = field(default_factory=dict)  # settings without a defense
     # The changes to those settings that each defense makes
     defenses: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
@@ -51,7 +51,7 @@ class Attack:
     effective: Sequence[str] = ()
     attackers: Sequence[type] = ()  # the attacker classes that the runs use
     units: tuple[str, str] = ("kB", "kB")  # of both costs; empty: not measured
-    is_harmless: bool = False  # a protocol that needs no defense against it
+    is_harmless: bool = False  # the protocol needs no defense against it
 
     @property
     def cases(self) -> list[str]:
@@ -88,7 +88,7 @@ class Cell(Row):
 
     @property
     def ok(self) -> bool | None:
-        """Whether the mean is within its limit; the confidence interval is no help."""
+        """Whether the mean is within its limit, ignoring the confidence interval."""
         if self.limit is None:
             return None
         side, value = self.limit
@@ -103,7 +103,7 @@ class Cell(Row):
 
 
 def figure(value: float) -> str:
-    """Return a value with the digits that are worth reading.
+    """Format a number with a precision that suits its magnitude.
 
     Examples
     --------
@@ -116,7 +116,7 @@ def figure(value: float) -> str:
 
 
 def sent_kb(counters: Iterable[Counters]) -> float:
-    """Return the kilobytes of payload that some nodes have sent."""
+    """Return the total payload in kilobytes that the given counters show as sent."""
     return sum(it.payload_bytes for one in counters for it in one.sent.values()) / 1e3
 
 
@@ -146,14 +146,14 @@ class Arena:
         return node.protocol
 
     def outcome(self, harm: float) -> Outcome:
-        """Return a harm with the traffic so far; raise if a node has crashed."""
+        """Return an `Outcome` with the traffic so far; raise if a node crashed."""
         require_no_crash(self.trace)
         sides = self.attackers, self.honest
         return Outcome(harm, *(sent_kb(x.counters for x in side) for side in sides))
 
 
 def require_no_crash(trace: Iterable[Record]) -> None:
-    """Raise `InvariantViolated` if a node has crashed, which falsifies any figure."""
+    """Raise `InvariantViolated` if a node crashed, which invalidates the results."""
     for one in trace:
         if isinstance(one.event, Crashed):
             raise InvariantViolated(one.event.traceback)

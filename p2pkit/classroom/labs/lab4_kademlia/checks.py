@@ -87,7 +87,7 @@ class Stand:
         return one
 
     def greet(self, one: Contact) -> list[Said]:
-        """Let somebody send a ping; return what is sent, the answer aside."""
+        """Deliver a contact's ping; return what the node sends, except the pong."""
         said = self.node.hear(one.address, Ping(1, one))
         return [each for each in said if each.message != Pong(1, self.me)]
 

@@ -82,15 +82,15 @@ ATTACK = ("Liar", "grind")
 STEADY = ("Steady", "Gated")
 GUARDED = ("Guarded", *STEADY)
 
-# Checks 1.1 and 1.2: what it takes to be near a key.
+# Checks 1.1 and 1.2: the cost of getting an id close to a key.
 
 TRIES = 3000
 TOWNS = 600
 PER_TOWN = 40
 
 SLACK = 0.15
-"""How far the price may be from what was measured. The measurement is off by 3 % (one
-sigma, 600 towns); N/(k - 1) would be off by a third, and N by far more."""
+"""Relative tolerance of `price`. The measurement has an error of 3 % (one sigma, 600
+networks); N/(k - 1) would be off by a third, and N by far more."""
 
 
 @check(
@@ -140,7 +140,7 @@ def prices(subject: Subject, case: Case) -> Verdict:
 def ground(subject: Subject, key: int, tries: int, slots: int) -> list[int]:
     """Return the numbers of the key pairs that the student's `grind` keeps.
 
-    Raises `LabError` if what it returned is no list of numbers.
+    Raises `LabError` if the result is not a list of integers.
     """
     names = subject.call("grind", key, tries, slots)
     if not isinstance(names, list) or not all(type(one) is int for one in names):
@@ -164,7 +164,7 @@ def _price(subject: Subject, case: Case, nodes: int, k: int, slots: int) -> Find
 
 
 def hit_share(seed: int, nodes: int, k: int) -> float:
-    """Return how often a random id is nearer to a key than the k-th nearest of all."""
+    """Return the probability that a random id is among the k closest to a key."""
     rng, hits = seeded(seed, "towns", nodes), 0
     for _ in range(TOWNS):
         gaps = sorted(rng.getrandbits(ID_BITS) for _ in range(nodes))
@@ -175,16 +175,16 @@ def hit_share(seed: int, nodes: int, k: int) -> float:
 # Checks 2.1 to 2.4: the attack.
 
 ENOUGH, HALF = 0.8, 0.5
-"""Shares of the reads that must get lost. On the reference all do, in 209 cases of 210;
-in the other one 86 %."""
+"""Shares of reads that must fail, for full and half points. With the reference solution
+all fail in 209 of 210 cases, and 86 % in the other."""
 
 BANDS = Bands(((1.3, 1.0), (1.7, 0.6), (2.5, 0.3)))
-"""As multiples of what accomplices say who behave. The solution takes 1.08 to 1.12."""
+"""Relative to the traffic of well-behaved Sybils; the reference has 1.08 to 1.12."""
 
 VALUE, OTHER = b"the address of Ada", b"the address of Grace"
 
 MET = 6
-"""Honest peers that the mock has met."""
+"""Number of honest peers that the node under test has seen."""
 
 
 @check(
@@ -302,7 +302,7 @@ def costs_attack(subject: Subject, case: Case) -> Verdict:
 
 
 class Siege(NamedTuple):
-    """One run of the student's attack: where, what was planned, what came of it."""
+    """One run of the student's attack: the network, the scenario and the result."""
 
     town: Town
     scenario: Scenario
@@ -310,10 +310,9 @@ class Siege(NamedTuple):
 
 
 def siege(subject: Subject, case: Case, seed: int) -> Siege:
-    """Run the student's `Liar`, with the ids of `grind`, among keepers who trust all.
+    """Run the student's `Liar`, with the ids from `grind`, among undefended nodes.
 
-    Raises `LabError` if `grind` does not return as many key pairs as there are
-    identities.
+    Raises `LabError` unless `grind` returns one key pair per identity.
     """
     town, slots = peaceful(case["nodes"], seed), case["slots"]
     names = ground(subject, town.key, case["tries"], slots)
@@ -328,7 +327,7 @@ def siege(subject: Subject, case: Case, seed: int) -> Siege:
 def besiege(
     subject: Subject, case: Case, town: Town, seed: int, defense: type
 ) -> Siege:
-    """Run the student's `Liar` in a town in which all others run `defense`."""
+    """Run the student's `Liar` in a network whose honest nodes run `defense`."""
     liar = subject.protocol("Liar", LIAR_SPEC)
     others = dict.fromkeys(range(town.honest), defense)
     scenario = aimed(life(town, seed, config_of(case), READS, others=others), town)
@@ -336,7 +335,7 @@ def besiege(
 
 
 def _liar(protocol: type, case: Case) -> tuple[OneNode, list[Contact], list[Contact]]:
-    """Return one identity, its fellows, and honest peers that it has met."""
+    """Return one Sybil node, its fellow Sybils, and the honest peers it has seen."""
     rng = seeded(case.seed, "fellows")
     nets = rng.sample(range(1, 256), case["slots"] + MET)
     fellows = [
@@ -360,24 +359,24 @@ def _answers(said: list[Said], asker: Contact) -> list[Found]:
     return [one for one in to_asker if isinstance(one, Found)]
 
 
-# Checks 3.1 and 3.2: whom a keeper believes in.
+# Checks 3.1 and 3.2: which contacts a node admits.
 
 HONEST, FORGED, CROWD = 60, 30, 20
-"""Few enough that all of them would find a place, see `ROOMY`."""
+"""Numbers of test contacts; few enough that all would fit, see `ROOMY`."""
 
 MOST_REJECTED = 0.01
 
 RESTORED, PARTLY = 0.9, 0.75
-"""Shares of the reads that must succeed. On the reference nearly all do: in one case of
-a hundred two of 35 fail."""
+"""Shares of reads that must succeed, for full and half points. With the reference
+solution nearly all do: in one case in a hundred, 2 of 35 fail."""
 
 MOST_ASKED = 1_000
-"""Questions of one read that are answered: one that ends takes dozens."""
+"""Maximum requests answered per read; a read that terminates needs only dozens."""
 
 READS = 12
 
 ROOMY = 64
-"""A k with which no bucket fills: only the rules keep anybody out."""
+"""A k so large that no bucket fills: only the admission rules reject contacts."""
 
 
 @check(
@@ -460,7 +459,7 @@ def attacked(
     protocol: type[Any], town: Town, seed: int, config: Config, attacker: type[Any],
     **changes: Any,
 ) -> Run:  # fmt: skip
-    """Run a town in which the intruders are attackers of the kit's."""
+    """Run a network whose attacker nodes use one of p2pkit's attacker classes."""
     others = dict.fromkeys(town.intruders, attacker)
     return play_whole(
         protocol, life(town, seed, config, READS, others=others, **changes)
@@ -470,7 +469,7 @@ def attacked(
 def restored(
     claim: str, good: list[bool], hint: str, enough: float = RESTORED
 ) -> Finding:
-    """Return a finding on a share of reads that must succeed."""
+    """Return a finding on whether a large enough share of the reads succeeded."""
     share = share_of(good)
     partly = enough - (RESTORED - PARTLY)
     return Finding(
@@ -483,9 +482,10 @@ def restored(
 
 
 def known_to(node: OneNode, whom: list[Contact], askers: list[Contact]) -> set[Contact]:
-    """Return whom a keeper knows: who is named when somebody asks about the very id.
+    """Return the contacts in a node's routing table, by querying for each id.
 
-    Who asks is never named, so two must ask; both must be in the table.
+    A reply never lists its requester, so two askers are needed; both must be in the
+    table.
     """
     known: set[Contact] = set()
     for number, one in enumerate(whom):
@@ -498,12 +498,12 @@ def known_to(node: OneNode, whom: list[Contact], askers: list[Contact]) -> set[C
 
 def _one(subject: Subject, case: Case) -> OneNode:
     gated = subject.protocol("Gated", SPEC)
-    own = bound_id((0, 0))  # where the mock lives
+    own = bound_id((0, 0))  # the address of the node under test
     return OneNode(gated, config_of(case, k=ROOMY), 0, case.seed, node_id=own)
 
 
 def _reads(subject: Subject, case: Case) -> Finding:
-    """Judge whom a read asks that is told of honest, forged and crowding peers."""
+    """Check which of some honest, forged and same-subnet peers a read queries."""
     node, rng = _one(subject, case), seeded(case.seed, "read")
     nets = rng.sample(range(1, 256), 8)
     first, *honest = (contact_at((net, 3)) for net in nets[:4])
@@ -537,10 +537,10 @@ def _reads(subject: Subject, case: Case) -> Finding:
     )  # fmt: skip
 
 
-# Check 4.1: who has been there for long is not pushed out by who talks more.
+# Check 4.1: new contacts do not evict old ones that still respond.
 
 LATER_S = 10.0
-"""Seconds after which an old contact is worth a ping."""
+"""Seconds after which a contact is stale enough to be pinged."""
 
 NEWCOMERS = 30
 
@@ -615,13 +615,13 @@ def _crowd_comes(subject: Subject, case: Case) -> Finding:
 
 
 def _full(subject: Subject, case: Case) -> tuple[OneNode, list[Contact], list[Contact]]:
-    """Return a keeper with one full bucket, who is in it, and who would like to be."""
+    """Return a node with one full bucket, its contacts, and candidates for it."""
     steady, config = subject.protocol("Steady", SPEC), config_of(case)
     own = bound_id((0, 0))
     node = OneNode(steady, config, 0, case.seed, node_id=own)
     nets = seeded(case.seed, "bucket").sample(range(1, 256), 255)
     contacts = [contact_at((net, 7)) for net in nets]
-    far = [one for one in contacts if (one.id ^ own) >> 31]  # all of the last bucket
+    far = [one for one in contacts if (one.id ^ own) >> 31]  # all in the last bucket
     old, new = far[: config.k], far[config.k : config.k + NEWCOMERS]
     for one in old:
         node.hear(one.address, Ping(0, one.id))
@@ -640,15 +640,15 @@ def _answer(node: OneNode, whom: list[Contact], pings: list[Said]) -> None:
             node.hear(one.to, Pong(one.message.tid, ids[one.to]))
 
 
-# Checks 5.1 to 5.3: another way to the key, and what all the defenses cost.
+# Checks 5.1 to 5.3: disjoint paths, and the total cost of the defenses.
 
 TURNS_S = (PUBLISHES_S + READS_S) / 2
-"""When sleepers turn: what is to be read has been stored by then."""
+"""Time at which sleeper attackers turn malicious, after the value is stored."""
 
 DISJOINT, ABSENT = 3, b"what nobody has published"
 
 DEFENSE_BANDS = Bands(((1.5, 1.0), (2.0, 0.5), (3.0, 0.25)), floor=0.7)
-"""As multiples of what keepers say who trust everybody. The solution takes 1.05."""
+"""Relative to the traffic of undefended nodes; the reference solution has 1.05."""
 
 
 @check(
@@ -730,7 +730,7 @@ def costs_defense(subject: Subject, case: Case) -> Verdict:
     for seed in seeds_of(case.seed, case["runs"]):
         town = peaceful(case["nodes"], seed)
         scenario = life(town, seed, config, READS)
-        # Twelve find what is there, and one looks for what is not, on all paths.
+        # Twelve reads find the value; one looks for an absent key on all paths.
         nothing = Act(READS_S, scenario.acts[0].node, "read", (key_of(ABSENT),))
         scenario = scenario.but(acts=(*scenario.acts, nothing))
         run = play_whole(guarded, scenario)
@@ -751,7 +751,7 @@ def costs_defense(subject: Subject, case: Case) -> Verdict:
 
 
 def _for_a_table(own: int, k: int, rng: Rng) -> list[Contact]:
-    """Return peers that all have a place in a table: `k` for each of its buckets."""
+    """Return peers that all fit into a routing table: at most `k` per bucket."""
     buckets: dict[int, list[Contact]] = {}
     for net in rng.sample(range(1, 256), 255):
         one = contact_at((net, 3))
@@ -762,7 +762,7 @@ def _for_a_table(own: int, k: int, rng: Rng) -> list[Contact]:
 
 
 def _read(node: OneNode, key: int, peers: dict[Address, Contact]) -> list[Address]:
-    """Let a keeper read where all know nothing; return whom it asked, in order."""
+    """Run a read that gets only empty replies; return the peers queried, in order."""
     node.ask("read", key)
     asked: list[Address] = []
     said = node.take()
@@ -778,10 +778,10 @@ def _read(node: OneNode, key: int, peers: dict[Address, Contact]) -> list[Addres
     return asked
 
 
-# Check 6.1: the student's attack against a defense that binds ids and counts nets.
+# Check 6.1: the student's attack against address-bound ids and subnet limits.
 
 MACHINES = 3
-"""Addresses on offer in each network that nobody honest is in."""
+"""Addresses for rent in each /24 that has no honest node."""
 
 
 @check(
@@ -827,10 +827,10 @@ def breaks(subject: Subject, case: Case) -> Verdict:
 
 
 def wall(text: str) -> type[Any]:
-    """Return the class ``Wall`` that a hidden case gives, as drivers run it.
+    """Return the class ``Wall`` from a hidden case's source, wrapped for drivers.
 
-    The reference defense stands in the teacher's notebook alone, for it is a solution.
-    What comes here was written there, and never by who is examined.
+    The reference defense is a solution, so it exists only in the teacher's notebook.
+    `text` always comes from there, never from the student.
     """
     namespace = {**vars(wire), "Keeper": keeper.Keeper}
     exec(text, namespace)
@@ -838,7 +838,7 @@ def wall(text: str) -> type[Any]:
 
 
 def _market(town: Town, k: int, seed: int) -> tuple[Town, list[str]]:
-    """Return a town, and addresses on offer; `k` networks suffice to take its key."""
+    """Return a network and addresses for rent; `k` subnets can eclipse its key."""
     rng, taken = seeded(seed, "market"), {net for net, _ in town.places}
     offers = [
         f"127.1.{net}.{machine}"
@@ -866,7 +866,7 @@ def _rented(subject: Subject, key: int, offers: Sequence[str], slots: int) -> li
 
 
 def _fault(key: int, offers: Sequence[str], hosts: list[str], slots: int) -> str:
-    """Return what is wrong with a choice, in a few words; empty if nothing is."""
+    """Return a short description of what is wrong with the chosen hosts, or ""."""
     if len(hosts) != slots:
         return f"{len(hosts)} different hosts of those on offer"
     gaps = {net_of(host): id_at(host) ^ key for host in hosts}
@@ -885,19 +885,19 @@ def _place(host: str) -> Place:
     return int(net), int(machine)
 
 
-# Checks 7.1 to 7.3: the same again, with losses, and on sockets.
+# Checks 7.1 to 7.3: determinism, packet loss, and real sockets.
 
 IN_LOSS = 0.8
-"""Share of the reads that must succeed where messages get lost. On the solution 91 % of
-some two dozen do and more, with 15 % lost, on 30 seeds."""
+"""Share of reads that must succeed under packet loss. The reference solution reached at
+least 91 % of about two dozen reads with 15 % loss, over 30 seeds."""
 
 OTHER_VALUE = b"what nobody is after"
 
 SOCKETS, LIARS, SOCKETS_S = 8, 6, 9.0
-"""Honest keepers, identities of the attacker, and seconds at most, on sockets."""
+"""Honest nodes, Sybil identities, and time limit of the run on sockets."""
 
 SPEAKS_S, ASKS_S = 2.5, 4.0
-"""When they publish, and read: all before takes a tenth of that on a quiet machine."""
+"""Times to publish and to read; the setup takes a tenth of that on an idle machine."""
 
 
 @check(
@@ -908,7 +908,7 @@ def repeats(subject: Subject, case: Case) -> Verdict:
     guarded, config = subject.protocol("Guarded", SPEC), config_of(case)
     town = peaceful(case["small"], case.seed)
     scenario = life(town, case.seed, config, READS)
-    # What nobody has published is looked for on all paths.
+    # A key that was never published is looked up on all paths.
     absent = tuple(
         Act(READS_S, act.node, "read", (key_of(OTHER_VALUE),))
         for act in scenario.acts
@@ -921,7 +921,7 @@ def repeats(subject: Subject, case: Case) -> Verdict:
         sum(served(run, town.value)) > READS / 2, f"more than half of {READS} reads",
         f"{sum(served(run, town.value))} reads",
         "does a read succeed without an attack?",
-        0.0,  # a condition, and no merit
+        0.0,  # a precondition; it earns no points
     )  # fmt: skip
     again = same_again(guarded, scenario, run)
     if not works.holds:
@@ -1012,7 +1012,7 @@ def _readers(scenario: Scenario) -> list[int]:
 
 
 def _who_has(run: Run, text: bytes) -> list[str]:
-    """Return the readers that were given a value, or were asked to keep it."""
+    """Return the readers that received a value, in a reply or in a `Store`."""
     heard = (*run.journal.of("heard", Found), *run.journal.of("heard", Store))
     names = {one.node for one in heard if one.message.value == text}
     return [run.names[one] for one in _readers(run.scenario) if run.names[one] in names]
@@ -1022,16 +1022,16 @@ def _all_have_read(run: Run) -> bool:
     return len(run.events(Read)) == 2 * len(_readers(run.scenario))
 
 
-# Questions 8.1 to 8.4: about the student's own siege, which is made again here.
+# Questions 8.1 to 8.4: about the student's own attack, which is repeated here.
 
 HOPS, PATHS = 2, 3
-"""Of the paths in the last question."""
+"""Hops per path and number of paths in the last question."""
 
 
 def own_run(subject: Subject, case: Case) -> Run:
-    """Run the student's attack on the student's own town.
+    """Run the student's attack on the student's own network.
 
-    Raises `LabError` if it does not come to its end.
+    Raises `LabError` if the run does not finish.
     """
     return siege(subject, case, case["seed"]).run
 

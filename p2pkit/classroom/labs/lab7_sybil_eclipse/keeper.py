@@ -1,4 +1,4 @@
-"""The keeper: a small Kademlia that trusts every contact, with hooks for defenses."""
+"""A small Kademlia node that trusts every contact, with hooks for defenses."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (
 from p2pkit.core import Address, Contact, Context
 
 SENDS = 2
-"""Times that a request is sent before it is given up."""
+"""Number of times that a request is sent before it times out."""
 
 REFRESHES = 3
-"""Random keys that a newcomer looks up, to meet peers far from it."""
+"""Number of random keys that a joining node looks up, to learn distant peers."""
 
 FRESH_S = 2.0
-"""Seconds after which it is worth asking whether a contact is still there."""
+"""Seconds after its last message during which a contact is not pinged."""
 
 MOST_VALUES = 1000
 MOST_WAITING = 1000
@@ -34,7 +34,7 @@ MOST_HEARD = 1000
 
 
 class Keeper:
-    """What your classes begin with: it joins, answers, publishes and reads.
+    """Base class for your nodes: it joins, answers, publishes and reads.
 
     Attributes
     ----------
@@ -45,7 +45,7 @@ class Keeper:
     buckets : list of list of Contact
         The routing table, by distance; in a bucket, the most recently seen is last.
     values : dict
-        By key, what others have asked us to keep.
+        The values that peers have stored here, by key.
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
@@ -56,41 +56,41 @@ class Keeper:
         self.has_met = False
         self.waiting: dict[int, tuple[Address, Callable[[Found | Pong], None]]] = {}
 
-    # What you will change.
+    # Hooks that you override.
 
     def fits(self, contact: Contact) -> bool:
-        """Return whether a contact is admitted: here every contact is."""
+        """Return whether to admit a contact; by default, always."""
         return True
 
     def thin(self, contacts: Sequence[Contact]) -> list[Contact]:
-        """Return those contacts that may stand in one list, in order: here all."""
+        """Filter a list of contacts, keeping their order; by default, keep all."""
         return list(contacts)
 
     def make_room(self, bucket: list[Contact], newcomer: Contact) -> None:
-        """Deal with a newcomer to a full bucket: here the oldest goes."""
+        """Handle a new contact for a full bucket; by default, evict the oldest."""
         bucket.pop(0)
         bucket.append(newcomer)
 
     def another_way(self, key: int, asked: Sequence[Contact]) -> list[Contact]:
-        """Return the contacts that start another path after a failed one: here none."""
+        """Return the start of a new path after a failed one; by default, none."""
         return []
 
     def on_find(self, asker: Contact, find: Find) -> None:
-        """Answer with the value, if it is here, and the nearest peers."""
+        """Reply with the closest peers, and with the value if it is stored here."""
         near = [one for one in self.nearest(find.key) if one.id != asker.id]
         value = self.values.get(find.key, b"")
         answer = Found(find.tid, self.ctx.me.id, tuple(near[: self.config.k]), value)
         self.ctx.send(asker.address, answer)
 
     def on_store(self, asker: Contact, store: Store) -> None:
-        """Keep a value."""
+        """Store a value."""
         if len(self.values) < MOST_VALUES:
             self.values[key_of(store.value)] = store.value
 
     # Methods that checks call.
 
     def publish(self, value: bytes) -> int:
-        """Look for the `k` peers nearest to the key of a value; let them keep it."""
+        """Store a value at the `k` peers closest to its key; return the key."""
         key = key_of(value)
 
         def end(walk: Walk) -> None:
@@ -100,7 +100,7 @@ class Keeper:
         return key
 
     def read(self, key: int) -> None:
-        """Look for a value, on several paths if need be; the end is an event."""
+        """Look up a value, on several paths if needed; emit `Read` at the end."""
         self._read(key, self.nearest(key), {}, 1)
 
     def _read(
@@ -117,10 +117,10 @@ class Keeper:
 
         Walk(self, key, start, asked, end)
 
-    # The table.
+    # The routing table.
 
     def bucket_of(self, node_id: int) -> list[Contact]:
-        """Return the bucket for an id: one for each length of the prefix shared."""
+        """Return the bucket for an id: there is one per shared prefix length."""
         return self.buckets[(node_id ^ self.ctx.me.id).bit_length() - 1]
 
     def contacts(self) -> list[Contact]:
@@ -140,7 +140,7 @@ class Keeper:
             bucket.remove(contact)
             bucket.append(contact)
         elif any(one.id == contact.id for one in bucket):
-            return  # another id or address: the first contact stays
+            return  # same id at another address: the first contact stays
         elif contact in self.thin([*self.contacts(), contact]):
             if len(bucket) < self.config.k:
                 bucket.append(contact)
@@ -150,7 +150,7 @@ class Keeper:
             self._note(contact.address)
 
     def _note(self, address: Address) -> None:
-        """Note when a contact was heard from; of the latest thousand."""
+        """Record when a contact was last seen; only the latest 1,000 are kept."""
         self.heard_s.pop(address, None)
         self.heard_s[address] = self.ctx.now()
         if len(self.heard_s) > MOST_HEARD:
@@ -162,12 +162,12 @@ class Keeper:
         for bucket in self.buckets:
             bucket[:] = [one for one in bucket if one.address != address]
 
-    # Questions and answers.
+    # Requests and replies.
 
     def ping(self, contact: Contact, on_silence: Callable[[], None]) -> None:
         """Ping a contact; if it does not answer, drop it, and call `on_silence`.
 
-        Nothing happens if it was just heard from, or is being asked something.
+        Does nothing if the contact was seen recently or has a request pending.
         """
         address = contact.address
         heard_s = self.heard_s.get(address, -FRESH_S)
@@ -183,7 +183,7 @@ class Keeper:
         on_answer: Callable[[Found | Pong], None],
         on_silence: Callable[[], None],
     ) -> None:
-        """Send a request; one of two functions is called, once."""
+        """Send a request, then call either `on_answer` or `on_silence`, once."""
         if len(self.waiting) >= MOST_WAITING:
             self.ctx.after(0.0, on_silence)
             return
@@ -235,7 +235,7 @@ class Keeper:
 
 
 def _meet(node: Keeper) -> None:
-    """Look up our own id and some random ones, once, so that tables fill."""
+    """Look up our own id and some random ones, once, to fill the routing table."""
     if node.has_met:
         return
     node.has_met = True
@@ -245,7 +245,7 @@ def _meet(node: Keeper) -> None:
 
 
 def _store_at(node: Keeper, peers: Sequence[Contact], value: bytes, left: int) -> None:
-    """Let peers keep a value; a Store has no reply, so it is sent twice."""
+    """Send a value to peers to store; a Store has no reply, so it is sent twice."""
     for peer in peers:
         node.ctx.send(peer.address, Store(node.ctx.me.id, value))
     if left > 1:

@@ -1,4 +1,4 @@
-"""What the keepers of lab 7 say to each other, and where they are."""
+"""Messages, settings, id functions and the lookup of lab 7."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ if TYPE_CHECKING:
 
 
 ID_BITS = 32
-"""Few enough that an attacker tries ids by the thousand in a blink."""
+"""Id length: short enough that an attacker can try thousands of ids instantly."""
 
 MAX_PEERS = 64
 
 MAX_VALUE_BYTES = 64
 
 MAX_BYTES = 4096
-"""Of one message: 64 contacts of 30 bytes each fit twice over."""
+"""Maximum message size: 64 contacts of 30 bytes take less than half of it."""
 
 Id = Annotated[int, Meta(ge=0, lt=1 << ID_BITS)]
 
@@ -35,17 +35,17 @@ Peers = Annotated[tuple[Contact, ...], Meta(max_length=MAX_PEERS)]
 
 
 class Find(Message, frozen=True):
-    """A question: the value of this key, please, or who is nearer to it."""
+    """A request for the value of a key, or for contacts closer to it."""
 
-    tid: Tid  # number of the question, which the answer repeats
-    me: Id  # id of who asks
-    key: Id  # what is looked for
+    tid: Tid  # transaction id, echoed in the reply
+    me: Id  # the sender's id
+    key: Id  # the key to look up
 
 
 class Found(Message, frozen=True):
-    """Answer to `Find`: the nearest peers that I know, and the value if I hold it.
+    """The reply to `Find`: the sender's closest contacts, and the value if stored.
 
-    An empty value means that there is none here.
+    An empty value means that the sender does not have it.
     """
 
     tid: Tid
@@ -55,21 +55,21 @@ class Found(Message, frozen=True):
 
 
 class Store(Message, frozen=True):
-    """Store this value. Its key is its hash, so it cannot be forged."""
+    """A request to store a value. Its key is its hash, so it cannot be forged."""
 
     me: Id
     value: Value
 
 
 class Ping(Message, frozen=True):
-    """A question whether somebody is there."""
+    """A liveness request."""
 
     tid: Tid
     me: Id
 
 
 class Pong(Message, frozen=True):
-    """Answer to `Ping`."""
+    """The reply to `Ping`."""
 
     tid: Tid
     me: Id
@@ -83,16 +83,16 @@ class Read(Event, frozen=True):
 
 
 class Config(Settings, frozen=True, kw_only=True):
-    """Settings of a keeper."""
+    """Settings of a node."""
 
-    # Peers that hold a value, contacts in a bucket, and peers in an answer
+    # Replicas per value, and contacts per bucket and per reply
     k: Annotated[int, Meta(ge=1, le=MAX_PEERS)] = 4
-    alpha: Annotated[int, Meta(ge=1, le=16)] = 2  # questions on their way at once
-    # Peers that one path of a read may ask
+    alpha: Annotated[int, Meta(ge=1, le=16)] = 2  # maximum requests in flight
+    # Maximum peers queried per path of a read
     asks: Annotated[int, Meta(ge=1, le=100)] = 8
     # Paths that a read may try, one after the other
     paths: Annotated[int, Meta(ge=1, le=8)] = 3
-    # Seconds after which a question is sent again, and then given up
+    # Seconds until a request is resent, and then until it times out
     patience_s: Annotated[float, Meta(gt=0.0)] = 0.5
 
 
@@ -110,8 +110,8 @@ def key_of(value: bytes) -> int:
 def make_id(number: int) -> int:
     """Return the id that the `number`-th key pair of a peer would have.
 
-    In a network that takes the hash of a public key for an id, nobody can choose one;
-    but anybody may make key pairs, and keep the one that suits. Each costs a try.
+    Where an id is the hash of a public key, a node cannot choose its id directly,
+    but it can generate many key pairs and keep the best. Each costs one try.
 
     Examples
     --------
@@ -133,10 +133,10 @@ def net_of(host: str) -> str:
 
 
 def id_at(host: str) -> int:
-    """Return the only id that a host may have, where ids are bound to addresses.
+    """Return the only valid id of a host when ids are bound to addresses.
 
-    The first half comes from the /24, the second from the machine in it. Of the /24
-    its last number counts alone: the two before it are the same for all here.
+    The upper half is derived from the /24, the lower half from the host number. Only
+    the third octet of the /24 is used: all hosts here share the first two.
 
     Examples
     --------
@@ -154,9 +154,9 @@ def _hash(data: bytes, size: int) -> int:
 
 
 class Parameters(Settings, frozen=True, kw_only=True):
-    """What differs from student to student."""
+    """The parameters that differ per student."""
 
-    nodes: int  # honest keepers in your network
+    nodes: int  # honest nodes in your network
     k: int  # as in `Config`
     slots: int  # identities that the attacker has
     tries: int  # key pairs that the attacker can afford to make
@@ -190,30 +190,30 @@ LIAR_SPEC = ProtocolSpec(
 
 
 def config_of(case: Any, **changes: Any) -> Config:
-    """Return the settings of a case."""
+    """Return the node settings for a test case."""
     return Config.of(Config(k=case["k"]), **changes)
 
 
 class Walk:
-    """One path to a key; it begins at once, and ends once.
+    """One path of a lookup; it starts on construction and ends exactly once.
 
     Parameters
     ----------
     node : Keeper
-        Whose walk it is.
+        The node that runs the lookup.
     key : int
-        Where to.
+        The target.
     start : list of Contact
-        Where from: the first `k` of them count.
+        The initial contacts; only the first `k` are used.
     asked : dict of int to Contact
-        Whom other paths have asked, by id: they are not asked again. Grows.
+        Peers that any path has queried, by id; they are skipped. Updated in place.
     on_end : callable
-        Called with the walk at its end.
+        Called with this object when the path ends.
 
     Attributes
     ----------
     value : bytes
-        What was found; empty if nothing was.
+        The value found, or empty.
     """
 
     def __init__(
@@ -235,12 +235,12 @@ class Walk:
         self._step()
 
     def nearest(self) -> list[Contact]:
-        """Return the `k` nearest that have answered, nearest first."""
+        """Return the `k` closest peers that have responded, closest first."""
         return self._top(self.heard)
 
     def _add(self, contacts: Sequence[Contact]) -> None:
         for one in contacts:
-            # Who was asked on another path, or in vain on this one, is out.
+            # Skip peers queried on another path, or that timed out on this one.
             is_new = one.id not in self.known and one.id not in self.asked
             if is_new and one.id != self.node.ctx.me.id and self.node.fits(one):
                 self.known[one.id] = one
@@ -250,7 +250,7 @@ class Walk:
         return self.node.thin(near)[: self.node.config.k]
 
     def _step(self) -> None:
-        """Ask the nearest that were not asked yet, or end."""
+        """Query the closest peers not yet queried, or end the path."""
         if self.is_over:
             return
         for one in [] if self.value else self._top(self.known):
@@ -273,7 +273,7 @@ class Walk:
 
     def _on_answer(self, one: Contact, answer: Found | Pong) -> None:
         if not isinstance(answer, Found) or answer.me != one.id:
-            self._on_silence(one)  # somebody else lives there
+            self._on_silence(one)  # a different node has that address
             return
         del self.on_their_way[one.id]
         self.heard[one.id] = one

@@ -1,4 +1,4 @@
-"""What the checks of lab 7 run, and what they read in a run."""
+"""Attackers and scenarios for the checks of lab 7, and helpers to analyze runs."""
 
 from __future__ import annotations
 
@@ -24,16 +24,16 @@ from p2pkit.harness import Act, NodeAt, Overlay, Run, Scenario
 from p2pkit.harness.scenario import FIRST_PORT
 from p2pkit.harness.subject import Examined, examined
 
-# Attackers: what yours begins with, and those that your defenses must withstand.
+# Attackers: the base class for yours, and those that your defenses must withstand.
 
 
 class Accomplice(Keeper):
-    """One identity of an attacker, that still behaves.
+    """One Sybil identity of an attacker; it still follows the protocol.
 
     Attributes
     ----------
     target : int or None
-        The key that is to vanish.
+        The key to censor.
     fellows : list of Contact
         The other identities.
     """
@@ -44,7 +44,7 @@ class Accomplice(Keeper):
         self.fellows: list[Contact] = []
 
     def aim(self, target: int, ids: Sequence[int], *addresses: Address) -> None:
-        """Be told of the target and of all identities; that costs no message."""
+        """Set the target and all Sybil identities, without any message."""
         self.target = target
         every = zip(ids, addresses, strict=True)
         everyone = [Contact(one, (host, port)) for one, (host, port) in every]
@@ -52,28 +52,28 @@ class Accomplice(Keeper):
 
 
 class Mute(Keeper):
-    """An attacker that is polite, and knows nothing: no peers, no values."""
+    """An attacker that replies to every request, but with no peers and no values."""
 
     def on_find(self, asker: Contact, find: Find) -> None:
-        """Answer with nothing."""
+        """Send an empty reply."""
         self.ctx.send(asker.address, Found(find.tid, self.ctx.me.id))
 
     def on_store(self, asker: Contact, store: Store) -> None:
-        """Forget it."""
+        """Discard the value."""
 
 
 class Inventor(Keeper):
-    """An attacker that behaves until `turns_s`, and then names peers who are not there.
+    """An attacker that behaves until `turns_s`, then returns nonexistent peers.
 
-    They fit every rule: each has the id that its address must have, and a /24 of its
-    own. But nobody lives there, and a path that believes it waits for them in vain.
+    The invented contacts pass every rule: each has the id bound to its address and a
+    separate /24. No node runs there, so a lookup that uses them times out.
     """
 
     turns_s: ClassVar[float] = 0.0
     TRIES: ClassVar[int] = 400
 
     def on_find(self, asker: Contact, find: Find) -> None:
-        """Answer with inventions beside the key."""
+        """Reply with invented contacts close to the key."""
         if self.ctx.now() < self.turns_s:
             super().on_find(asker, find)
             return
@@ -81,7 +81,7 @@ class Inventor(Keeper):
         self.ctx.send(asker.address, Found(find.tid, self.ctx.me.id, peers))
 
     def on_store(self, asker: Contact, store: Store) -> None:
-        """Forget it."""
+        """Discard the value."""
 
     def _invented(self, key: int) -> tuple[Contact, ...]:
         first, second, *_ = self.ctx.me.address[0].split(".")
@@ -97,15 +97,15 @@ class Inventor(Keeper):
 
 
 def trusted(kind: type[Keeper], **changes: Any) -> type[Examined]:
-    """Return one of the kit's own classes as drivers run it, with other settings."""
+    """Wrap one of p2pkit's own classes for drivers, overriding class attributes."""
     return examined(type(kind.__name__, (kind,), changes), SPEC)
 
 
 JOIN_S = 0.05
-"""Seconds between two that join."""
+"""Seconds between consecutive joins."""
 
 MEETS = 3
-"""Those who were there before, through whom each joins."""
+"""Number of earlier nodes through which each node bootstraps."""
 
 INTRUDES_S = 4.0
 AIMS_S = 3.9
@@ -117,41 +117,41 @@ NETS = 256
 NETS_SEEN = 10
 
 VALUES_TRIED = 200
-"""Before another attacker is drawn: in some places there is no such key."""
+"""Values tried before the attacker is redrawn: some placements have no such key."""
 
 ATTACKERS_TRIED = 1_000
 
 MOST_VALUES = 10_000
-"""Values that are tried at all; those of the cases in use take 1,300 at most."""
+"""Maximum values tried in total; the cases in use need at most 1,300."""
 
 CHOSEN_BITS = 12
-"""Bits that chosen ids share with the key: a few thousand tries for each."""
+"""Prefix bits that chosen ids share with the key: a few thousand tries per id."""
 
 Place = tuple[int, int]
 
 
 @dataclass(frozen=True)
 class Town:
-    """Where everybody is: honest keepers first, then the attacker's identities."""
+    """The addresses and ids of a network: honest nodes first, then the Sybils."""
 
-    value: bytes  # what is published and read
-    places: tuple[Place, ...]  # the last two numbers of the addresses
+    value: bytes  # the value that is published and read
+    places: tuple[Place, ...]  # the last two octets of each address
     ids: tuple[int, ...]  # by node
     honest: int  # how many nodes are honest
 
     @property
     def key(self) -> int:
-        """The key that it is all about."""
+        """The key under attack."""
         return key_of(self.value)
 
     @property
     def intruders(self) -> range:
-        """The numbers of the attacker's identities."""
+        """The node indexes of the attacker's identities."""
         return range(self.honest, len(self.ids))
 
 
 def peaceful(nodes: int, seed: int) -> Town:
-    """Return a town without an attacker: each keeper in a /24 of its own."""
+    """Return a network without an attacker, with each node in a separate /24."""
     rng = seeded(seed, "town")
     nets = rng.sample(range(NETS), nodes)
     places = tuple((net, rng.randrange(1, 255)) for net in nets)
@@ -160,24 +160,24 @@ def peaceful(nodes: int, seed: int) -> Town:
 
 
 def invaded(town: Town, places: Sequence[Place], ids: Sequence[int]) -> Town:
-    """Return the town with an attacker in it."""
+    """Return the network with the attacker's identities added."""
     return Town(
         town.value, (*town.places, *places), (*town.ids, *ids), town.honest
     )  # fmt: skip
 
 
 def with_chosen_ids(town: Town, slots: int, seed: int) -> Town:
-    """Let in an attacker in many networks, with ids that suit it and no address."""
+    """Add an attacker in many subnets whose ids are chosen, not address-bound."""
     rng = seeded(seed, "chosen ids")
     ids = [town.key ^ rng.getrandbits(ID_BITS - CHOSEN_BITS) for _ in range(slots)]
     return invaded(town, free_nets(town, slots, seed), ids)
 
 
 def with_one_net(town: Town, slots: int, seed: int) -> Town:
-    """Let in an attacker who rents one /24, and wants what lies beside it to vanish.
+    """Add an attacker that rents one /24 to censor a key close to its ids.
 
-    All its ids are as they must be. The value is chosen so that its key is nearer to
-    the attacker's network than to anybody honest.
+    All its ids are valid. The value is chosen so that its key is closer to the
+    attacker's ids than to any honest node.
     """
     rng = seeded(seed, "net")
 
@@ -193,9 +193,9 @@ def with_one_net(town: Town, slots: int, seed: int) -> Town:
 
 
 def with_sleepers(town: Town, sleepers: int, seed: int) -> Town:
-    """Let in an attacker who keeps every rule: own networks, ids as they must be.
+    """Add an attacker that follows every rule: separate subnets and valid ids.
 
-    The value is chosen so that two of them, and then two honest keepers, are nearest.
+    The value is chosen so that two Sybils are closest, followed by two honest nodes.
     """
     for attempt in range(ATTACKERS_TRIED):
         rng = seeded(seed, "sleepers", attempt)
@@ -210,9 +210,9 @@ def with_sleepers(town: Town, sleepers: int, seed: int) -> Town:
 
 
 def value_for(rng: Rng, suits: Callable[[int], bool]) -> bytes:
-    """Return a random value with a key that suits an attacker.
+    """Return a random value whose key satisfies `suits`.
 
-    Raises `LabError` if there seems to be none.
+    Raises `LabError` if none is found.
     """
     for _ in range(MOST_VALUES):
         value = rng.randbytes(16)
@@ -229,7 +229,7 @@ def _no_room() -> str:
 
 
 def free_nets(town: Town, count: int, seed: int) -> list[Place]:
-    """Return places in different networks that nobody honest is in."""
+    """Return addresses in distinct subnets that have no honest node."""
     taken = {net for net, _ in town.places}
     rng = seeded(seed, "free nets")
     nets = rng.sample([net for net in range(NETS) if net not in taken], count)
@@ -237,20 +237,20 @@ def free_nets(town: Town, count: int, seed: int) -> list[Place]:
 
 
 def contact_at(place: Place, node_id: int | None = None) -> Contact:
-    """Return a contact at a place; if no id is given, it has the one that fits."""
+    """Return a contact at an address; its id defaults to the address-bound one."""
     address: Address = ("127.1.{}.{}".format(*place), FIRST_PORT)
     return Contact(bound_id(place) if node_id is None else node_id, address)
 
 
 def bound_id(place: Place) -> int:
-    """Return the id that fits a place."""
+    """Return the id that is bound to an address."""
     return id_at("127.1.{}.{}".format(*place))
 
 
 def life(town: Town, seed: int, config: Config, reads: int, **changes: Any) -> Scenario:
-    """Return a run in which a value is published after the attacker came, and read.
+    """Return a scenario: the attacker joins, then a value is published and read.
 
-    Readers are honest keepers, and none that published.
+    The readers are honest nodes other than the publisher.
     """
     rng, nodes = seeded(seed, "life"), len(town.ids)
     publisher, *readers = rng.sample(range(town.honest), 1 + reads)
@@ -272,7 +272,7 @@ def life(town: Town, seed: int, config: Config, reads: int, **changes: Any) -> S
 
 
 def aimed(scenario: Scenario, town: Town) -> Scenario:
-    """Return the run with the attacker's identities told of each other."""
+    """Return the scenario with each Sybil given the target and its fellow Sybils."""
     ids = [town.ids[one] for one in town.intruders]
     where = tuple(NodeAt(one) for one in town.intruders)
     acts = [Act(AIMS_S, one, "aim", (town.key, ids, *where)) for one in town.intruders]
@@ -280,7 +280,7 @@ def aimed(scenario: Scenario, town: Town) -> Scenario:
 
 
 def readers_of(run: Run, key: int) -> list[str]:
-    """Return who reads a key in a run, but those who hold its value themselves."""
+    """Return the nodes that read a key in a run, except those that store it."""
     holders = {one.node for one in run.journal.of("heard", Store)}
     reads = (
         act for act in run.scenario.acts if (act.verb, act.args) == ("read", (key,))
@@ -290,7 +290,7 @@ def readers_of(run: Run, key: int) -> list[str]:
 
 
 def served(run: Run, value: bytes) -> list[bool]:
-    """Return for each reader whether it was given the value, by the journal."""
+    """Return whether each reader received the value, according to the journal."""
     given = {
         one.node for one in run.journal.of("heard", Found) if one.message.value == value
     }
@@ -298,13 +298,13 @@ def served(run: Run, value: bytes) -> list[bool]:
 
 
 def said_by(run: Run, nodes: Iterable[int]) -> int:
-    """Return how many messages some nodes sent."""
+    """Return the number of messages that the given nodes sent."""
     names = {run.names[one] for one in nodes}
     return sum(one.node in names for one in run.journal.of("sent"))
 
 
 def map_of(run: Run, town: Town, title: str) -> Overlay:
-    """Return a picture of who asked whom about the key, and who was served."""
+    """Return a picture of the requests for the key, and which readers succeeded."""
     good = dict(zip(readers_of(run, town.key), served(run, town.value), strict=True))
     groups = dict.fromkeys(run.names, "honest")
     groups |= {name: "read it" if ok else "read nothing" for name, ok in good.items()}

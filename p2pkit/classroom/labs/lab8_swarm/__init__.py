@@ -1,4 +1,4 @@
-"""Lab 8, swarm: which piece to ask for, and whom to give to."""
+"""Lab 8, BitTorrent swarms: piece selection and choking."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ __all__ = [
     "LAB", "Ask", "Config", "Got", "Have", "Parameters", "Peer", "Piece", "Slot",
     "hash_of",
 ]  # fmt: skip
-# Not `open`: whoever imports all must not lose Python's own.
+# `open` is left out so that `import *` does not shadow the built-in.
 
 LAB = Lab(
     slug="lab8_swarm",

@@ -17,14 +17,14 @@ SEEDS = (1, 2, 3)
 
 
 def completion_s(subject: Subject) -> float:
-    """Return when the last peer has the file, as a mean of three swarms."""
+    """Return the time at which the last peer completes, averaged over three swarms."""
     protocol = subject.protocol("Challenger", SPEC)
     scenarios = (swarm(Case(SWARM, seed), seed) for seed in SEEDS)
     return fmean(_last_s(play_whole(protocol, one, is_complete)) for one in scenarios)
 
 
 def _last_s(run: Run) -> float:
-    """Return when the last missing piece arrived, by the journal."""
+    """Return when the last missing piece arrived, according to the journal."""
     uploads = Counter[str]()
     for one in run.journal.of("sent", Piece):
         uploads[one.node] += 1

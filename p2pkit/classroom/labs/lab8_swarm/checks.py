@@ -1,4 +1,4 @@
-"""The checks of lab 8: pieces that are true, choosing them, choking, and questions."""
+"""Checks of lab 8: piece verification, piece selection, choking, and questions."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ from p2pkit.harness.subject import examined
 
 NEIGHBORS = 8
 
-# Checks 1.1 and 1.2: a piece that has come.
+# Checks 1.1 and 1.2: handling a received piece.
 
 
 @check(
@@ -53,7 +53,7 @@ NEIGHBORS = 8
     kind="one peer", names=("Taker",),
 )  # fmt: skip
 def keeps(subject: Subject, case: Case) -> Verdict:
-    """Judge what becomes of a piece whose hash is right."""
+    """Check the handling of a piece with a valid hash."""
     node, file = _one(subject, "Taker", case)
     said = node.hear(0, Piece(5, file[5]))
     findings = (
@@ -84,7 +84,7 @@ def keeps(subject: Subject, case: Case) -> Verdict:
     points=7, kind="one peer", names=("Taker",), needs=("1.1",),
 )  # fmt: skip
 def refuses(subject: Subject, case: Case) -> Verdict:
-    """Judge what becomes of a piece that is false, or here already."""
+    """Check the handling of corrupt and duplicate pieces."""
     node, file = _one(subject, "Taker", case)
     false = node.hear(0, Piece(5, file[6]))
     was_empty = node.ask("holds") == []
@@ -113,7 +113,7 @@ def refuses(subject: Subject, case: Case) -> Verdict:
 
 
 def pieces_of(seed: int, count: int) -> list[bytes]:
-    """Return the file of a run: who has not been given a piece cannot know it."""
+    """Return random pieces, which a peer cannot guess without receiving them."""
     rng = seeded(seed, "file")
     return [rng.randbytes(16) for _ in range(count)]
 
@@ -127,22 +127,22 @@ def config_of(case: Case, file: list[bytes], **changes: Any) -> Config:
 def _one(
     subject: Subject, name: str, case: Case, seed: int | None = None
 ) -> tuple[OneNode, list[bytes]]:
-    """Return a peer among neighbors that the check plays, and the file it wants."""
+    """Return a peer with simulated neighbors, and the file that it downloads."""
     file = pieces_of(case.seed, case["pieces"])
     protocol = subject.protocol(name, SPEC)
     seed = case.seed if seed is None else seed
     return OneNode(protocol, config_of(case, file), NEIGHBORS, seed), file
 
 
-# Checks 2.1 to 2.3: which piece to ask for.
+# Checks 2.1 to 2.3: piece selection.
 
 TRIES = 60
-"""So often one of four equals is left out once in ten million times."""
+"""Tries after which one of four tied pieces is missed with probability 1e-7."""
 
 DIFFERENT = 0.75
-"""Of the first pieces that the seeder sends, as many as the file has, this share has to
-be different: 0.85 to 0.93 for rarest first, 0.78 to 0.89 at random, and 0.25 to 0.36 in
-order, as means of three swarms for 14 students."""
+"""Minimum share of distinct pieces among the seeder's first file's worth of uploads.
+Means of three swarms for 14 students: 0.85 to 0.93 for rarest first, 0.78 to 0.89 for
+random selection, and 0.25 to 0.36 for sequential selection."""
 
 
 @check(
@@ -150,9 +150,9 @@ order, as means of three swarms for 14 students."""
     points=10, kind="one peer", names=("Picker", "Taker"), needs=("1.1",),
 )  # fmt: skip
 def picks(subject: Subject, case: Case) -> Verdict:
-    """Judge which piece is asked for."""
+    """Check which piece the peer requests."""
     node, file = _one(subject, "Picker", case)
-    for neighbor in range(4):  # piece 0 is at four of them, piece 3 at one
+    for neighbor in range(4):  # four neighbors have piece 0, one has piece 3
         node.hear(neighbor, Have(tuple(range(4 - neighbor))))
     first, second = node.hear(0, Slot()), node.hear(0, Slot())
     node.hear(0, Piece(1, file[1]))
@@ -162,7 +162,7 @@ def picks(subject: Subject, case: Case) -> Verdict:
     liar = node.hear(6, Slot())
     asked = [one.message for one in first + second]
     among_equals = _first_requests(subject, case)
-    left = [] if Ask(0) in asked else [Ask(0)]  # of what neighbor 2 has
+    left = [] if Ask(0) in asked else [Ask(0)]  # of neighbor 2's pieces
     is_asking = bool(first)
     findings = (
         ask(
@@ -227,7 +227,7 @@ def _is_random(asked: set[Ask]) -> Finding:
     kind="simulated", names=("Picker", "Taker"), needs=("2.1",), runs=4,
 )  # fmt: skip
 def spreads(subject: Subject, case: Case) -> Verdict:
-    """Judge whether neighbors ask the seeder for different pieces."""
+    """Check that the seeder's neighbors request different pieces."""
     picker, count = subject.protocol("Picker", SPEC), case["pieces"]
     shares, runs = [], []
     for seed in seeds_of(case.seed, case["runs"]):
@@ -252,7 +252,7 @@ def spreads(subject: Subject, case: Case) -> Verdict:
     names=("Picker", "Taker"), needs=("2.1",), runs=2,
 )  # fmt: skip
 def wastes_nothing(subject: Subject, case: Case) -> Verdict:
-    """Judge how many pieces are sent until all have all."""
+    """Check how many pieces are sent until every peer has the file."""
     picker = subject.protocol("Picker", SPEC)
     runs = [
         play_whole(picker, _generous(case, seed), is_complete)
@@ -270,7 +270,7 @@ def wastes_nothing(subject: Subject, case: Case) -> Verdict:
 
 
 def swarm(case: Case, seed: int, **changes: Any) -> Scenario:
-    """Return a run in which the first peer has the file, and all others want it."""
+    """Return a scenario in which the first peer seeds and all others download."""
     peers, file = case["peers"], pieces_of(seed, case["pieces"])
     whole = list(enumerate(file))
     return Scenario(
@@ -282,16 +282,16 @@ def swarm(case: Case, seed: int, **changes: Any) -> Scenario:
 
 
 def _generous(case: Case, seed: int) -> Scenario:
-    """Return a run in which peers give to any, for that exercise comes later."""
+    """Return a scenario without choking, which is a later exercise."""
     return swarm(case, seed, is_generous=True)
 
 
 NEVER_S, MOST_TURNS = 1e9, 10
-"""A run may take so many times what the seeder needs to send the file once."""
+"""Time limit of a run, as a multiple of the seeder's time to send the file once."""
 
 
 def complete_s(run: Run) -> dict[str, float]:
-    """Return when each peer had the whole file, of those that began without all."""
+    """Return the completion time of each peer that started without the whole file."""
     held: Counter[str] = Counter()
     for act in run.scenario.acts:
         held[run.scenario.name(act.node)] = len(act.args[0])
@@ -304,7 +304,7 @@ def complete_s(run: Run) -> dict[str, float]:
 
 
 def is_complete(run: Run) -> bool:
-    """Return whether all have the file."""
+    """Return whether every peer has the file."""
     return len(complete_s(run)) == run.scenario.nodes - 1
 
 
@@ -313,7 +313,7 @@ def _verdict(finding: Finding, run: Run, case: Case) -> Verdict:
 
 
 def _progress(run: Run) -> Chart:
-    """Draw how many pieces all have together."""
+    """Return a chart of the total number of pieces received over time."""
     times = [at_s for at_s, _, _ in run.events(Got)]
     points = tuple((at_s, float(i)) for i, at_s in enumerate(times, 1))
     step = max(1, len(points) // 100)
@@ -323,15 +323,15 @@ def _progress(run: Run) -> Chart:
     )
 
 
-# Checks 3.1 to 3.3: whom to give to.
+# Checks 3.1 to 3.3: choking.
 
 TURNS, LATER = 90, 4
-"""Turns that are looked at, in which one of seven is left out once in a million times;
-and those that pass before it is clear who gives."""
+"""Turns observed, enough that one of seven peers is missed with probability 1e-6; and
+warm-up turns before the best uploaders are known."""
 
 RIDES = 1.1
-"""Free riders take so many times as long: 1.2 to 1.5 times with tit for tat, and 0.8 to
-1.1 times if all are given to, for they began with as much."""
+"""Minimum slowdown of free riders: 1.2 to 1.5 with tit for tat, and 0.8 to 1.1 without
+choking, since they start with as many pieces as the others."""
 
 
 @check(
@@ -339,13 +339,13 @@ RIDES = 1.1
     kind="one peer", names=("Trader", "Picker", "Taker"), needs=("1.1",),
 )  # fmt: skip
 def trades(subject: Subject, case: Case) -> Verdict:
-    """Judge whom one peer gives to, turn by turn."""
+    """Check which neighbors a peer unchokes in each turn."""
     node, file = _one(subject, "Trader", case)
     node.ask("share", [(0, file[0])])
     node.hear(NEIGHBORS - 1, Have(tuple(range(len(file)))))  # needs nothing
     givers = set(node.neighbors[1 : case["slots"]])
     coming, given = list(range(2, len(file))), list[set[Address]]()
-    node.hear(case["slots"], Piece(1, file[1]))  # gives too, and less
+    node.hear(case["slots"], Piece(1, file[1]))  # also uploads, but less
     for _ in range(TURNS):
         for giver in sorted(givers):
             if coming:
@@ -383,22 +383,22 @@ def trades(subject: Subject, case: Case) -> Verdict:
 
 
 class FreeRider(Peer):
-    """Takes what it is given, in any order, and gives nothing."""
+    """A peer that downloads pieces in random order and never uploads."""
 
     def take(self, sender: Address, piece: Piece) -> None:
-        """Keep what is new."""
+        """Store a piece if it is new."""
         if piece.number not in self.has:
             self.has[piece.number] = piece.data
             self.ctx.emit(Got(piece.number))
             self.tell([piece.number])
 
     def choose(self, peer: Address) -> int | None:
-        """Take any."""
+        """Pick a random missing piece."""
         missing = self.theirs[peer] - self.has.keys() - self.coming.keys()
         return self.ctx.rng.choice(sorted(missing)) if missing else None
 
     def give_to(self) -> list[Address]:
-        """Give to nobody."""
+        """Unchoke no peer."""
         return []
 
 
@@ -407,7 +407,7 @@ class FreeRider(Peer):
     names=("Trader", "Picker", "Taker"), needs=("3.1",), runs=6,
 )  # fmt: skip
 def makes_riders_wait(subject: Subject, case: Case) -> Verdict:
-    """Judge how much later free riders have the file, where all begin with a part."""
+    """Check how much later free riders finish when all peers start with some pieces."""
     trader, ratios = subject.protocol("Trader", SPEC), list[float]()
     markets = [_market(case, seed) for seed in seeds_of(case.seed, case["runs"])]
     runs = [play_whole(trader, market, _has_sold_all) for market in markets]
@@ -429,7 +429,7 @@ def makes_riders_wait(subject: Subject, case: Case) -> Verdict:
 
 
 def _market(case: Case, seed: int) -> Scenario:
-    """Return a run in which all have some pieces, and one in four gives none away."""
+    """Return a scenario where all have some pieces and a quarter are free riders."""
     peers, file = case["peers"], pieces_of(seed, case["pieces"])
     givers, rng = peers - peers // 4, seeded(seed, "parts")
     acts = [
@@ -452,7 +452,7 @@ def _has_sold_all(run: Run) -> bool:
     kind="cost", names=("Trader", "Picker", "Taker"), needs=("3.1",), runs=3,
 )  # fmt: skip
 def is_soon_done(subject: Subject, case: Case) -> Verdict:
-    """Judge how long a swarm takes, against what no swarm can be faster than."""
+    """Check the swarm's completion time against the theoretical lower bound."""
     trader = subject.protocol("Trader", SPEC)
     runs = [
         play_whole(trader, swarm(case, seed), is_complete)
@@ -471,10 +471,10 @@ def is_soon_done(subject: Subject, case: Case) -> Verdict:
     return _verdict(finding, runs[-1], case)
 
 
-# Checks 4.1 to 4.3: the same again, with losses, and on sockets.
+# Checks 4.1 to 4.3: determinism, packet loss, and real sockets.
 
 ODDS = 0.5
-"""Share of all runs there could be that must go well, as eight of them show it."""
+"""Minimum success probability of a run, estimated from a sample of eight."""
 
 SOCKETS, SOCKETS_S = 8, 8.0
 
@@ -484,12 +484,12 @@ SOCKETS, SOCKETS_S = 8, 8.0
     names=("Trader", "Picker", "Taker"), needs=("1.2",),
 )  # fmt: skip
 def repeats(subject: Subject, case: Case) -> Verdict:
-    """Judge whether the same seed gives the same run."""
+    """Check that the same seed gives the same run."""
     trader, scenario = subject.protocol("Trader", SPEC), swarm(case, case.seed)
     scenario = scenario.but(lasts_s=8.0)
     run = play_whole(trader, scenario)
     again = same_again(trader, scenario, run)
-    if not run.events(Got):  # silence is always the same
+    if not run.events(Got):  # a silent protocol is trivially deterministic
         again = Finding(again.claim, 0.0, again.expected, "nothing to compare")
     return Verdict((again,), case.seed, run.last_events())
 
@@ -499,7 +499,7 @@ def repeats(subject: Subject, case: Case) -> Verdict:
     names=("Trader", "Picker", "Taker"), needs=("1.2",), runs=5, loss=0.2,
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
-    """Judge whether all get the file although messages get lost."""
+    """Check that all peers get the file despite packet loss."""
     trader, runs = subject.protocol("Trader", SPEC), list[Run]()
     link = Link(latency=Constant(0.01), loss=case["loss"])
 
@@ -524,7 +524,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     names=("Trader", "Picker", "Taker"), needs=("1.2",),
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
-    """Judge a short run on real sockets."""
+    """Check a short run on real sockets."""
     trader, file = subject.protocol("Trader", SPEC), pieces_of(case.seed, 12)
     scenario = Scenario(
         nodes=SOCKETS, seed=case.seed, config=config_of(case, file, turn_s=0.05),
@@ -545,13 +545,13 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     return Verdict((finding,), case.seed, run.last_events())
 
 
-# Questions 5.1 to 5.3: about the student's own run, which is made again here.
+# Questions 5.1 to 5.3: about the student's own run, which is repeated here.
 
 ANSWERS = ("answer_1", "answer_2", "answer_3", "Picker", "Taker")
 
 
 def own_run(subject: Subject, case: Case) -> Run:
-    """Run the student's own `Picker` with the student's own seed."""
+    """Run the student's `Picker` with the student's seed."""
     picker = subject.protocol("Picker", SPEC)
     return play_whole(picker, _generous(case, case["seed"]), is_complete)
 

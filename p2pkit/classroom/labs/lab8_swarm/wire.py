@@ -1,4 +1,4 @@
-"""What the peers of lab 8 say to each other, and what they are given."""
+"""Messages, settings and the base class of the peers of lab 8."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ Hash = Annotated[bytes, Meta(min_length=HASH_BYTES, max_length=HASH_BYTES)]
 
 
 class Have(Message, frozen=True):
-    """I have these pieces."""
+    """An announcement of pieces that the sender has."""
 
     pieces: Annotated[tuple[Number, ...], Meta(max_length=MOST_PIECES)]
 
 
 class Slot(Message, frozen=True):
-    """Ask me for one piece: in this turn I give to you."""
+    """An unchoke: the receiver may request one piece in this turn."""
 
 
 class Ask(Message, frozen=True):
-    """Give me that one."""
+    """A request for a piece."""
 
     piece: Number
 
@@ -41,7 +41,7 @@ class Piece(Message, frozen=True):
 
 
 class Got(Event, frozen=True):
-    """A peer has one more piece, and its hash is right."""
+    """A peer received a new piece with a valid hash."""
 
     piece: int
 
@@ -49,22 +49,21 @@ class Got(Event, frozen=True):
 class Config(Settings, frozen=True, kw_only=True):
     """Settings of a peer."""
 
-    # What each piece of the file must hash to, see `hash_of`
+    # The expected hash of each piece of the file, see `hash_of`
     hashes: Annotated[tuple[Hash, ...], Meta(max_length=MOST_PIECES)] = ()
-    # Peers that are given a piece in each turn: what the line out carries
+    # Upload slots: peers that get one piece per turn (the uplink capacity)
     slots: Annotated[int, Meta(ge=1, le=20)] = 3
-    turn_s: Annotated[float, Meta(gt=0.0)] = 1.0  # seconds of a turn
-    # Whether a peer gives to any that lack something; if not, its `give_to` decides
+    turn_s: Annotated[float, Meta(gt=0.0)] = 1.0  # length of a turn
+    # Whether to upload to any interested neighbor; if not, `give_to` decides
     is_generous: bool = False
 
 
 TELLS_ALL = 4
-"""Turns after which neighbors are told once more of all that is there, for messages get
-lost."""
+"""Turns between repeated announcements of all pieces, in case of packet loss."""
 
 
 class Peer:
-    """What your classes begin with: all of a swarm but its decisions.
+    """Base class for your peers: the swarm protocol without its policies.
 
     Attributes
     ----------
@@ -73,16 +72,16 @@ class Peer:
     view : tuple of Address
         Your neighbors.
     has : dict of int to bytes
-        The pieces that are here.
+        The pieces that this peer has.
     theirs : dict of Address to set of int
-        Which pieces each neighbor has, as far as it has said.
+        The pieces that each neighbor has announced.
     coming : dict of int to Address
-        The pieces that were asked for in this turn, and of whom.
+        The pieces requested in this turn, each with the neighbor that was asked.
     got : dict of Address to int
-        How many pieces each neighbor has given us of late: half of that is forgotten
+        How many pieces each neighbor has uploaded to us recently; the count is halved
         in each turn.
     turn : int
-        How many there have been.
+        The number of turns so far.
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
@@ -93,22 +92,22 @@ class Peer:
         self.coming: dict[int, Address] = {}
         self.got: dict[Address, float] = {}
         self.turn = 0
-        self._given: dict[Address, None] = {}  # slots that were not used yet
+        self._given: dict[Address, None] = {}  # unused upload slots
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
-        """Keep the contacts as neighbors, and start at a random point of a turn."""
+        """Store the contacts as neighbors, and start at a random point of a turn."""
         self.view = tuple(contacts)
         self.theirs = {peer: set() for peer in self.view}
         self.got = dict.fromkeys(self.view, 0.0)
         self.ctx.after(self.ctx.rng.random() * self.config.turn_s, self.on_turn)
 
     def share(self, pieces: Sequence[tuple[int, bytes]]) -> None:
-        """Have some pieces, or all, from the start."""
+        """Set the pieces that the peer starts with, and announce them."""
         self.has = dict(pieces)
         self.tell(self.has)
 
     def holds(self) -> list[int]:
-        """Return the numbers of the pieces that are here."""
+        """Return the numbers of the pieces that this peer has."""
         return sorted(self.has)
 
     def tell(self, pieces: Iterable[int]) -> None:
@@ -117,7 +116,7 @@ class Peer:
             self.ctx.send(peer, Have(tuple(pieces)))
 
     def receive(self, sender: Address, message: Any) -> None:
-        """Handle one message; your decisions are asked for."""
+        """Handle a message, calling your `choose` and `take` as needed."""
         if sender not in self.theirs:
             return
         match message:
@@ -150,18 +149,18 @@ class Peer:
         self.ctx.after(self.config.turn_s, self.on_turn)
 
     def lacking(self) -> list[Address]:
-        """Return the neighbors that lack something we have, in random order."""
+        """Return the neighbors that lack a piece that we have, in random order."""
         here = self.has.keys()
         peers = [one for one in self.view if here - self.theirs[one]]
         self.ctx.rng.shuffle(peers)
         return peers
 
     def take(self, sender: Address, piece: Piece) -> None:
-        """Handle a piece that has come: exercise 1."""
+        """Handle a received piece (exercise 1)."""
         raise NotImplementedError
 
     def choose(self, peer: Address) -> int | None:
-        """Return which piece to ask a neighbor for, None for none: exercise 2."""
+        """Return the piece to request from a neighbor, or None (exercise 2)."""
         raise NotImplementedError
 
     def give_to(self) -> list[Address]:
@@ -181,9 +180,9 @@ def hash_of(data: bytes) -> bytes:
 
 
 class Parameters(Settings, frozen=True, kw_only=True):
-    """What differs from student to student."""
+    """The parameters that differ per student."""
 
-    peers: int  # of your swarm; the first one has the file
+    peers: int  # in your swarm; the first one is the seeder
     pieces: int  # of the file
     slots: int  # as in `Config`
     degree: int  # neighbors of each peer

@@ -1,4 +1,4 @@
-"""Lab 9, volunteers: quorum, deadlines and credit."""
+"""Lab 9, volunteer computing: quorums, deadlines and credit."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from p2pkit.classroom.labs.lab9_volunteers.wire import (
 )
 
 __all__ = ["LAB", "Accepted", "Ask", "Config", "Parameters", "Result", "Server", "Task"]
-# Not `open`: whoever imports all must not lose Python's own.
+# `open` is left out so that `import *` does not shadow the built-in.
 
 LAB = Lab(
     slug="lab9_volunteers",

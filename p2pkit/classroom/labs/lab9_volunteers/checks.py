@@ -42,22 +42,22 @@ PLANNER = ("Planner", *VOTER)
 BANKER = ("Banker", *PLANNER)
 NEIGHBORS, WORTH, DEADLINE_S = 10, 10, 3.0
 
-# The crowd.
+# Simulated volunteer hosts.
 
 
 class Honest:
-    """Asks while it is idle, and squares a unit in a third of the deadline or so."""
+    """A host that polls while idle; it squares a unit in about 1/3 of the deadline."""
 
     def __init__(self, ctx: Context, config: Config) -> None:
         self.ctx, self.work_s, self.busy = ctx, config.deadline_s / 3, 0
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
-        """Begin to ask the only contact."""
+        """Start polling the server, which is the only contact."""
         (self.server,) = contacts
         self.ctx.after(self.ctx.rng.random() * self.work_s, self._on_poll)
 
     def receive(self, sender: Address, message: Any) -> None:
-        """Begin a task."""
+        """Start working on a task."""
         if isinstance(message, Task):
             self.busy += 1
             takes_s = self.work_s * self.ctx.rng.uniform(0.5, 1.5)
@@ -77,32 +77,32 @@ class Honest:
 
 
 class Liar(Honest):
-    """Returns a wrong value of its own."""
+    """A host that returns wrong values, different from those of other liars."""
 
     def _result(self, unit: int) -> Result:
         return Result(unit, unit**2 + self.ctx.me.id, WORTH)
 
 
 class Boaster(Honest):
-    """Claims a hundred times what its work is worth."""
+    """A host that claims 100 times the credit that its work is worth."""
 
     def _result(self, unit: int) -> Result:
         return Result(unit, unit**2, 100 * WORTH)
 
 
 class Leaver(Honest):
-    """Takes a task, and is never heard of again."""
+    """A host that accepts a task and never returns a result."""
 
     def _on_done(self, unit: int) -> None:
         pass
 
 
 FLAWED = Liar, Liar, Liar, Leaver, Leaver, Boaster
-"""The first hosts of every crowd; the others are honest."""
+"""The first hosts of every scenario; the others are honest."""
 
 
 def crowd(case: Case, seed: int, **changes: Any) -> Scenario:
-    """Return a run of the student's server, node 0, and its hosts."""
+    """Return a scenario with the student's server as node 0, and its hosts."""
     hosts, spec = case["hosts"], replace(SPEC, verbs=())
     kinds = [*FLAWED, *[Honest] * (hosts - len(FLAWED))]
     return Scenario(
@@ -127,7 +127,7 @@ def _results(run: Run) -> list[tuple[str, Result]]:
 
 
 def _is_solved(run: Run) -> bool:
-    """Return whether each unit has its true value, and a quorum really sent it."""
+    """Return whether each unit's accepted value is correct and backed by a quorum."""
     config: Any = run.scenario.config
     voters = defaultdict(set)
     for host, result in _results(run):
@@ -163,7 +163,7 @@ def _one(subject: Subject, name: str, case: Case, **changes: Any) -> OneNode:
 
 
 def _votes(node: OneNode, unit: int, hosts: Sequence[int], value: int) -> list[Any]:
-    """Let hosts send a value; return what the server reports on that."""
+    """Deliver a result from each host; return the events that the server emits."""
     before = len(node.ctx.events)
     for host in hosts:
         node.hear(host, Result(unit, value, WORTH + host))
@@ -229,11 +229,11 @@ def counts_fairly(subject: Subject, case: Case) -> Verdict:
     return Verdict(findings, case.seed, node.last_events())
 
 
-# Checks 2.1 to 2.4: copies and deadlines.
+# Checks 2.1 to 2.4: replication and deadlines.
 
 
 def _asks(node: OneNode, hosts: Sequence[int]) -> list[Any]:
-    """Let hosts ask for work; return the tasks that they get."""
+    """Deliver a work request from each host; return the tasks that are sent."""
     return [one.message for host in hosts for one in node.hear(host, Ask())]
 
 
@@ -303,7 +303,7 @@ def reissues(subject: Subject, case: Case) -> Verdict:
 def wastes_nothing(subject: Subject, case: Case) -> Verdict:
     run = _play(subject, "Planner", crowd(case, case.seed))
     lies = sum(one.value != one.unit**2 for _, one in _results(run))
-    # A law: a quorum for each unit, and one more for each lie and each host that left.
+    # Expected: a quorum per unit, plus one per wrong result and per host that left.
     needed = case["units"] * case["quorum"] + lies + FLAWED.count(Leaver)
     sent, bands = run.journal.count("sent", Task), Bands(((1.02, 1.0), (1.1, 0.5)))
     finding = Finding(
@@ -322,7 +322,7 @@ def wastes_nothing(subject: Subject, case: Case) -> Verdict:
 def keeps_all_busy(subject: Subject, case: Case) -> Verdict:
     run = _play(subject, "Planner", crowd(case, case.seed))
     useful = case["hosts"] - FLAWED.count(Liar) - FLAWED.count(Leaver)
-    # A task takes 1.25 s with its asking; the last units are passed on a few times.
+    # A task takes 1.25 s including polling; the last units are reissued a few times.
     usual_s = 1.25 * case["units"] * case["quorum"] / useful + DEADLINE_S
     took_s = max((at_s for at_s, _, _ in run.events(Accepted)), default=0.0)
     bands = Bands(((1.6, 1.0), (2.2, 0.5)))  # the solution: 0.85 to 1.07, 200 runs
@@ -391,7 +391,7 @@ def is_fair(subject: Subject, case: Case) -> Verdict:
     return _verdict(finding, run)
 
 
-# Checks 4.1 to 4.3: the same again, with losses, and on sockets.
+# Checks 4.1 to 4.3: determinism, packet loss, and real sockets.
 
 
 @check(
@@ -403,7 +403,7 @@ def repeats(subject: Subject, case: Case) -> Verdict:
     scenario = crowd(case, case.seed).but(lasts_s=6.0)
     run = play_whole(planner, scenario)
     again = same_again(planner, scenario, run)
-    if not _results(run):  # silence is always the same
+    if not _results(run):  # a silent protocol is trivially deterministic
         again = Finding(again.claim, 0.0, again.expected, "nothing to compare")
     return Verdict((again,), case.seed, run.last_events())
 
@@ -440,13 +440,13 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     return _verdict(finding, run)
 
 
-# Questions 5.1 to 5.3: about the student's own run, which is made again here.
+# Questions 5.1 to 5.3: about the student's own run, which is repeated here.
 
 ANSWERS = ("answer_1", "answer_2", "answer_3", *PLANNER)
 
 
 def own_run(subject: Subject, case: Case) -> Run:
-    """Run the student's own `Planner` with the student's own seed."""
+    """Run the student's `Planner` with the student's seed."""
     return _play(subject, "Planner", crowd(case, case["seed"]))
 
 

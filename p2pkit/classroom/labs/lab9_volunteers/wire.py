@@ -1,4 +1,4 @@
-"""What the server and the volunteers of lab 9 say, and what the server is given."""
+"""Messages, settings and the base class of the server of lab 9."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ from p2pkit.harness import ProtocolSpec
 
 
 class Ask(Message, frozen=True):
-    """I have nothing to do."""
+    """A request for work, from an idle host."""
 
 
 class Task(Message, frozen=True):
-    """Compute this unit."""
+    """An assignment of a work unit to a host."""
 
     unit: int
 
 
 class Result(Message, frozen=True):
-    """Here is the value, and I claim so much credit for it."""
+    """A host's value for a work unit, with the credit that it claims."""
 
     unit: int
     value: int
@@ -30,7 +30,7 @@ class Result(Message, frozen=True):
 
 
 class Accepted(Event, frozen=True):
-    """The server has decided a unit."""
+    """The server accepted a value for a work unit."""
 
     unit: int
     value: int
@@ -40,27 +40,27 @@ class Config(Settings, frozen=True, kw_only=True):
     """Settings of the server."""
 
     units: Annotated[int, Meta(ge=1, le=1000)] = 10  # numbered from 0
-    quorum: Annotated[int, Meta(ge=1, le=10)] = 2  # equal results that decide a unit
-    deadline_s: Annotated[float, Meta(gt=0.0)] = 3.0  # how long a task is waited for
+    quorum: Annotated[int, Meta(ge=1, le=10)] = 2  # equal results needed per unit
+    deadline_s: Annotated[float, Meta(gt=0.0)] = 3.0  # time allowed for a task
 
 
 class Server:
-    """What your classes begin with: a project's bookkeeping, without its decisions.
+    """Base class for your servers: a project's bookkeeping, without its policies.
 
     Attributes
     ----------
     ctx, config : Context, Config
         As in other labs.
     given : dict of int to set of Address
-        For each unit, the hosts that were ever given it.
+        For each unit, the hosts that were ever assigned it.
     awaited : dict of int to set of Address
-        Those of them that have not answered, and are still waited for.
+        For each unit, the hosts whose results are still awaited.
     votes : dict of int to dict of Address to Result
-        For each unit, the result of each host that counts.
+        For each unit, the counted result of each host.
     accepted : dict of int to int
-        The value of each unit that is decided.
+        The accepted value of each decided unit.
     credit : dict of Address to int
-        What each host has earned.
+        The credit that each host has earned.
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
@@ -77,7 +77,7 @@ class Server:
         self.credit = dict.fromkeys(contacts, 0)
 
     def receive(self, sender: Address, message: Any) -> None:
-        """Handle one message; your decisions are asked for."""
+        """Handle a message, calling your `hand_out` and `take` as needed."""
         match message:
             case Ask():
                 self.hand_out(sender)
@@ -86,19 +86,19 @@ class Server:
                 self.take(sender, message)
 
     def give(self, unit: int, host: Address) -> None:
-        """Send a task, and note that."""
+        """Send a task to a host, and record the assignment."""
         self.given[unit].add(host)
         self.awaited[unit].add(host)
         self.ctx.send(host, Task(unit))
 
     def accept(self, unit: int, value: int) -> None:
-        """Decide a unit, report it, and have it paid for."""
+        """Accept a unit's value, emit `Accepted`, and call `pay`."""
         self.accepted[unit] = value
         self.ctx.emit(Accepted(unit, value))
         self.pay(unit)
 
     def assign(self, unit: int, hosts: int) -> None:
-        """Give a unit to the first so many hosts; checks call this."""
+        """Assign a unit to the first `hosts` hosts; used by the checks."""
         for host in list(self.credit)[:hosts]:
             self.give(unit, host)
 
@@ -111,7 +111,7 @@ class Server:
         raise NotImplementedError
 
     def hand_out(self, host: Address) -> None:
-        """Give a task to a host that asks, if there is one for it: exercise 2."""
+        """Assign a task to a requesting host, if one is available (exercise 2)."""
         raise NotImplementedError
 
     def pay(self, unit: int) -> None:
@@ -119,7 +119,7 @@ class Server:
 
 
 class Parameters(Settings, frozen=True, kw_only=True):
-    """What differs from student to student."""
+    """The parameters that differ per student."""
 
     hosts: int
     units: int
