@@ -1,4 +1,4 @@
-"""Release: from a source lab to the notebook that a student gets."""
+"""Release: turn a lab's source notebook into the student's version."""
 
 from __future__ import annotations
 
@@ -25,29 +25,29 @@ from p2pkit.core import LabError
 from p2pkit.core.libraries import load
 
 OPENING = re.compile(r"\.open\(globals\(\)[^)]*\)")
-"""How a notebook opens its lab; the student's id and ticket are put there."""
+"""The call that opens a lab; the student's id and ticket are inserted there."""
 
 
 def released(source: Any, student: str = "", secret: str = "") -> Any:
-    """Return the student's notebook of a source lab.
+    """Return the student's version of a source notebook.
 
-    The same source, student and secret give the same notebook, to the byte. Solutions
-    become stubs, hidden tests and outputs vanish, cells that are to stay as they are
-    get a checksum and cannot be edited by a slip.
+    The same source, student and secret give a byte-identical notebook. Solutions become
+    stubs, hidden tests and outputs are removed, and fixed cells get a checksum and are
+    locked against accidental edits.
 
     Parameters
     ----------
     source : notebook
         As `Course.source` returns it; it is not changed.
     student : str
-        Whose it is; empty for nobody in particular.
+        The student's id; empty for the generic notebook.
     secret : str
-        The secret of the course, from which the student's ticket comes.
+        The course secret, from which the student's ticket is derived.
 
     Raises
     ------
     LabError
-        If the student's id could not be a file's name, or the source is not sound.
+        If the student's id is not a valid file name, or the source is malformed.
     """
     _require_id(student)
     notebook = deepcopy(source)
@@ -57,7 +57,7 @@ def released(source: Any, student: str = "", secret: str = "") -> Any:
 
 
 def opened(source: Any, student: str, secret: str = "") -> Any:
-    """Return a source notebook that opens its lab for a student; with its answers."""
+    """Return a source notebook personalized for a student, with its solutions."""
     notebook = deepcopy(source)
     for cell in notebook.cells:
         if mark_of(cell) is not None:
@@ -72,9 +72,9 @@ def release(
     secret: str = "",
     slugs: Sequence[str] = (),
 ) -> list[Path]:
-    """Write the student's notebooks of some labs, else of all; return where they are.
+    """Write a student's notebooks for some labs, by default all; return the paths.
 
-    Raises `LabError` if the course has no lab of that name, or see `released`.
+    Raises `LabError` for an unknown lab, and as `released` does.
     """
     paths = []
     for slug in slugs or course.slugs:
@@ -92,9 +92,9 @@ def release_to_all(
     secret: str,
     slugs: Sequence[str] = (),
 ) -> Iterator[str]:
-    """Write a folder with notebooks for each student; yield whose is written.
+    """Write a folder of notebooks for each student, and yield each id when done.
 
-    They are those of `release`, to the byte, and take some milliseconds a student.
+    The files are byte-identical to those of `release`, and take a few ms per student.
     """
     editions = {slug: Edition(course.source(slug)) for slug in slugs or course.slugs}
     for student in students:
@@ -109,19 +109,19 @@ def release_to_all(
 
 
 def put_beside(package: Path | None, folder: Path) -> None:
-    """Copy the package of a lab to where its notebook is; without one, do nothing."""
+    """Copy a lab's package, if it has one, into the folder of its notebook."""
     if package is not None:
         compiled = ignore_patterns("__pycache__")
         copytree(package, folder / package.name, ignore=compiled, dirs_exist_ok=True)
 
 
 class Edition:
-    """A lab as a whole class gets it: written once, with gaps for what is personal.
+    """A released lab, serialized once, with placeholders for the personal parts.
 
     `source`: as `Course.source` returns it.
     """
 
-    OPENS, SUM = "\ue000", "\ue001"  # private signs of Unicode, which no lab has
+    OPENS, SUM = "\ue000", "\ue001"  # private-use characters, which no lab contains
 
     def __init__(self, source: Any) -> None:
         notebook = released(source)
@@ -137,7 +137,7 @@ class Edition:
         self._text = text_of(notebook)
 
     def text_for(self, student: str, ticket: str) -> str:
-        """Return the notebook of a student, as its file holds it."""
+        """Return the file content of a student's notebook."""
         opening = json.dumps(_opening(student, ticket), ensure_ascii=False)[1:-1]
         text = self._text.replace(self.OPENS, opening)
         for cell, mark in self._personal:
@@ -196,26 +196,26 @@ def _opening(student: str, ticket: str) -> str:
     return f'.open(globals(), student="{student}", ticket="{ticket}")'
 
 
-# Regions of a cell: solutions, which stubs replace, and hidden tests, which vanish.
+# Cell regions: solutions, which become stubs, and hidden tests, which are removed.
 
 SOLUTION, HIDDEN = "SOLUTION", "HIDDEN TESTS"
 BEGIN, END = "BEGIN", "END"
 MARKERS = [f"{edge} {what}" for what in (SOLUTION, HIDDEN) for edge in (BEGIN, END)]
 
 ALIKE = 0.8
-"""How alike a comment and a marker are, of 1, when one letter in five is wrong."""
+"""Similarity, 0 to 1, from which a comment is a misspelled marker: 1 letter in 5."""
 
 COMMENT = "# YOUR CODE HERE"
 
 STUB = (COMMENT, "raise NotImplementedError()")
-"""What nbgrader puts there as well."""
+"""The stub that replaces a solution, the same as nbgrader's."""
 
 
 @dataclass(frozen=True)
 class HiddenCase:
-    """A hidden case of a check, as the source says it."""
+    """A hidden case of a check, as declared in the source notebook."""
 
-    check_id: str  # which check
+    check_id: str  # the check that it belongs to
     given: dict[str, Any]  # its sizes and faults
 
 
@@ -252,15 +252,15 @@ def without_hidden(source: str) -> str:
 def hidden_cases(source: str) -> list[HiddenCase]:
     """Return the hidden cases of a check cell: its calls of ``lab.hidden``.
 
-    Raises `LabError` if a hidden region holds anything else, or what it gives is no
-    plain value.
+    Raises `LabError` if a hidden region holds anything else, or an argument is not a
+    literal.
     """
     inside = [line for line, region in _lines(source, HIDDEN) if region == "inside"]
     return [_case(one) for one in ast.parse("\n".join(inside)).body]
 
 
 def check_ids(source: str) -> list[str]:
-    """Return the checks that a cell makes: its calls of ``lab.check``.
+    """Return the ids of the checks that a cell runs with ``lab.check``.
 
     Examples
     --------
@@ -327,7 +327,7 @@ def _lines(source: str, what: str) -> Iterator[tuple[str, str]]:
 
 
 def _require_no_typo(line: str) -> None:
-    """Refuse a comment that is nearly a marker: students would get what it hides."""
+    """Reject a misspelled marker, which would leak its region to students."""
     text = line.strip()
     if not text.startswith("#") or any(one in text for one in MARKERS):
         return
@@ -348,12 +348,12 @@ SETUP_TAG = "setup"
 
 
 class Mark(msgspec.Struct, frozen=True):
-    """What a cell of a lab is."""
+    """The nbgrader metadata that defines a cell's role in a lab."""
 
     grade_id: str  # its name, unique in the notebook
     grade: bool = False  # whether it earns points
-    solution: bool = False  # whether it is the student's to write
-    locked: bool = False  # whether it is nobody's to change
+    solution: bool = False  # whether the student writes it
+    locked: bool = False  # whether it is read-only
     points: float = 0.0  # what it is worth, if it earns points
     checksum: str = ""  # of the cell as it was released; empty in a source
 
@@ -363,7 +363,7 @@ class Mark(msgspec.Struct, frozen=True):
         return not self.solution and (self.grade or self.locked)
 
     def metadata(self) -> dict[str, Any]:
-        """Return it as nbgrader keeps it."""
+        """Return the mark as nbgrader's cell metadata."""
         found: dict[str, Any] = {
             "grade": self.grade, "grade_id": self.grade_id, "locked": self.locked,
             "schema_version": SCHEMA_VERSION, "solution": self.solution, "task": False,
@@ -376,9 +376,9 @@ class Mark(msgspec.Struct, frozen=True):
 
 
 def mark_of(cell: Mapping[str, Any]) -> Mark | None:
-    """Return the mark of a cell; None for one that the student has added, or prose.
+    """Return a cell's mark; None for prose or a cell that the student added.
 
-    What a submission says there may be anything: what does not fit is no mark.
+    A submission's metadata is untrusted: invalid metadata counts as no mark.
     """
     try:
         mark = msgspec.convert(cell["metadata"]["nbgrader"], Mark, strict=False)
@@ -388,7 +388,7 @@ def mark_of(cell: Mapping[str, Any]) -> Mark | None:
 
 
 def marked(notebook: Any) -> Iterator[tuple[Any, Mark]]:
-    """Yield the cells of a notebook that have a mark, with it, in order."""
+    """Yield each marked cell of a notebook with its mark, in order."""
     for cell in notebook.cells:
         mark = mark_of(cell)
         if mark is not None:
@@ -402,19 +402,19 @@ def checksum_of(cell: Mapping[str, Any], mark: Mark) -> str:
     if mark.grade:
         parts.append(float(mark.points))
     text = "".join(str(part) for part in parts)
-    # Against slips, not against attacks: who grades restores the cell anyway.
+    # This detects accidents, not attacks: the grader restores the cell anyway.
     return md5(text.encode(), usedforsecurity=False).hexdigest()
 
 
-# Export: the student's code out of a notebook, cell by cell.
+# Export: extract the student's code from a notebook, cell by cell.
 #
-# Only cells that are the student's to write count, and the locked cells that they need.
-# What a cell needs must stand in such a cell; experiments in between are the student's
-# own affair.
+# Only solution cells and the locked setup cells count. Everything that a solution needs
+# must be in such a cell; the student's experiments in other cells are ignored.
 
 MAX_NESTING = 1_000
-"""Depth of a cell's syntax tree. Python reads three times as deep, less by some for
-each call on its stack: what one of our readers just reads, the next one cannot."""
+"""Maximum depth of a cell's syntax tree. Python's limit is three times that, but
+shrinks with the call stack, so code near it could parse in one place and fail in
+another."""
 
 
 class Piece(msgspec.Struct, frozen=True):
@@ -422,13 +422,13 @@ class Piece(msgspec.Struct, frozen=True):
 
     grade_id: str  # the name of the cell
     source: str  # its code as plain Python; empty if it is not Python
-    problem: str = ""  # why it is not Python, as a sentence; else empty
+    problem: str = ""  # the syntax error message; else empty
 
 
 def export(notebook: Any) -> list[Piece]:
-    """Return the student's code of a notebook, in order.
+    """Return the student's code in a notebook, in order.
 
-    Of cells with the same name the first counts.
+    If several cells have the same name, the first counts.
     """
     pieces: dict[str, Piece] = {}
     for cell, mark in marked(notebook):
@@ -439,7 +439,7 @@ def export(notebook: Any) -> list[Piece]:
 
 
 def piece_of(grade_id: str, source: str) -> Piece:
-    """Return a cell's code, or why it is none."""
+    """Return a cell's code as plain Python, or its syntax error."""
     text = python_of(source)
     try:
         _require_flat(ast.parse(text))
@@ -453,7 +453,7 @@ def piece_of(grade_id: str, source: str) -> Piece:
 
 
 def _require_flat(tree: ast.AST) -> None:
-    """Refuse code that is nested too deep.
+    """Reject code that is nested too deeply.
 
     Raises `RecursionError` if it is.
     """
@@ -467,7 +467,7 @@ def _require_flat(tree: ast.AST) -> None:
 
 
 def names_in(source: str) -> set[str]:
-    r"""Return the names that a cell defines at its top.
+    r"""Return the names that a cell defines at top level.
 
     Examples
     --------
@@ -491,9 +491,9 @@ def module_text(pieces: Iterable[Piece]) -> str:
 
 
 def run_here(pieces: Iterable[Piece], namespace: dict[str, Any]) -> list[str]:
-    """Run pieces in this process; return what went wrong, a sentence for each cell.
+    """Run pieces in this process; return an error message for each failing cell.
 
-    For code that is trusted: solutions, stubs and wrong answers of a course.
+    Only for trusted code: a course's solutions, stubs and wrong answers.
     """
     problems = []
     for piece in pieces:
@@ -520,7 +520,7 @@ FORMAT = 4
 class Course:
     """A course: ``source/<slug>/<slug>.ipynb``, and ``wrong/`` beside each.
 
-    A lab that the kit does not know has its package there, too.
+    A lab that is not part of p2pkit also has its package there.
 
     Parameters
     ----------
@@ -567,11 +567,11 @@ class Course:
         return read(path)
 
     def source_path(self, slug: str) -> Path:
-        """Return where the source of a lab is."""
+        """Return the path of a lab's source notebook."""
         return self.root / SOURCE / slug / f"{slug}.ipynb"
 
     def package(self, slug: str) -> Path | None:
-        """Return the package of a lab that is the teacher's own; None if it is ours."""
+        """Return the package of a teacher's own lab; None for a built-in lab."""
         folder = self.root / SOURCE / slug / slug
         return folder if (folder / "__init__.py").is_file() else None
 
@@ -587,7 +587,7 @@ class Course:
 
 
 def read(path: Path) -> Any:
-    """Return a notebook from a file, in the format of today."""
+    """Read a notebook file, converting it to the current format."""
     nbformat = load("nbformat", "notebook")
     try:
         return nbformat.read(path, as_version=FORMAT)
@@ -597,12 +597,12 @@ def read(path: Path) -> Any:
 
 
 def write(notebook: Any, path: Path) -> None:
-    """Write a notebook to a file: the same notebook is the same bytes."""
+    """Write a notebook to a file; equal notebooks give identical bytes."""
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(text_of(notebook), encoding="utf-8", newline="\n")
 
 
 def text_of(notebook: Any) -> str:
-    """Return a notebook as its file holds it."""
+    """Serialize a notebook to the text of its file."""
     text: str = load("nbformat", "notebook").writes(notebook, version=FORMAT)
     return text.rstrip("\n") + "\n"

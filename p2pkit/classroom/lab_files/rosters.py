@@ -21,10 +21,10 @@ STUDENT = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@'+-]{0,63}")
 ID_RULE = "use at most 64 ASCII letters, digits and . _ - @ ' +"
 
 TO_TITLE = 30
-"""Rows among which a table's headings are: some platforms put a title above."""
+"""Maximum rows to search for the headings: some platforms put a title above."""
 
 SHOWN = 5
-"""Choices and rows that a sentence names."""
+"""Maximum number of choices or rows that an error message lists."""
 
 CANVAS = plain_words("sisuserid sisloginid")
 """Beside these headings, ``ID`` is Canvas's own user id."""
@@ -66,7 +66,7 @@ NAMED_ID = plain_words(
     номерстудента логин имяпользователя 学号 学籍番号 用户名 ユーザ名 학번
     """
 )
-"""Headings of columns with ids, as `plain_word` gives them."""
+"""Headings of id columns, normalized by `plain_word`."""
 
 NAMED_OTHERWISE = plain_words(
     """
@@ -80,10 +80,10 @@ NAMED_OTHERWISE = plain_words(
 """Headings of columns without ids."""
 
 ROUNDED = re.compile(r"\d+([.,]\d+)?E\+?\d+", re.IGNORECASE)
-"""What a spreadsheet makes of a long number."""
+"""A long number that a spreadsheet has rounded to scientific notation."""
 
 WITH_ZEROS = re.compile(r"(\d+)[.,]0+")
-"""What programs for statistics make of an id that has only digits."""
+"""A numeric id that a statistics program has written as a float."""
 
 TEST_STUDENT = frozenset({"studenttest", "teststudent"})
 """The student that Canvas adds to each course for previews."""
@@ -97,12 +97,12 @@ class Student(NamedTuple):
 
 
 class Roster(NamedTuple):
-    """A class."""
+    """The students of a class, with the other columns of their table."""
 
     students: tuple[Student, ...]  # each once, in the order of the file
-    # Of the columns; empty for a list with one id a line
+    # Column headings; empty for a list with one id per line
     headings: tuple[str, ...] = ()
-    column: int = 0  # the one with the ids, from 0
+    column: int = 0  # index of the id column
     notes: tuple[str, ...] = ()  # on skipped rows and an inferred encoding
     skipped: tuple[tuple[str, ...], ...] = ()  # the rows that are not students
     encoding: str = ""  # if it was inferred
@@ -116,7 +116,7 @@ class Roster(NamedTuple):
         )
 
     def cell(self, student: Student, headings: frozenset[str]) -> str:
-        """Return a student's cell under the first of some headings, or nothing."""
+        """Return a student's cell in the first column with such a heading, or ""."""
         cells = zip(self.headings, student.row, strict=False)
         return next((cell for one, cell in cells if plain_word(one) in headings), "")
 
@@ -262,7 +262,7 @@ def _no_column(path: Path, first: Sequence[str], column: str) -> str:
 
 
 def _listed(path: Path, readings: Sequence[Rows], column: str) -> Roster:
-    """Return the class in a list with one id a line, without headings."""
+    """Return the roster in a list with one id per line, without headings."""
     rows = max(readings, key=lambda rows: max(map(len, rows)))
     first = next(row for row in rows if any(row))
     if column or max(sum(map(bool, row)) for row in rows) > 1:
@@ -316,7 +316,7 @@ def _each_once(path: Path, found: Iterable[tuple[int, Student]]) -> tuple[Studen
 
 
 def _others(one: Student) -> list[str]:
-    """Return what a row says beside the id."""
+    """Return the cells of a row other than the id."""
     return [cell for cell in one.row if cell.casefold() != one.id.casefold()]
 
 

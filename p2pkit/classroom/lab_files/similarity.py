@@ -1,9 +1,9 @@
-"""Similarity: which submissions share more than their exercise asks for.
+"""Similarity: find submissions that share more code than the exercise explains.
 
-Code is cut into overlapping runs of tokens, with all names alike, so that renaming
-hides nothing. What every submission has from the stub does not count, and neither does
+Code is split into overlapping token runs (k-grams) with all names replaced, so renaming
+hides nothing. Code from the stub does not count, and neither does
 what most of a class wrote: there are few ways to write five lines. A high share is a
-reason to look at two notebooks, and no proof.
+reason to look at two notebooks, not proof.
 
 References
 ----------
@@ -22,13 +22,13 @@ from itertools import combinations
 from typing import NamedTuple
 
 RUN = 12
-"""Tokens in a run: about a line and a half. Shorter ones are alike by chance."""
+"""Tokens per run (k-gram): about a line and a half. Shorter ones match by chance."""
 
 COMMON = 0.5
 """Share of a class above which a run is too common to count."""
 
 LEAST_RUNS = 10
-"""Runs of a submission's own below which nothing can be said."""
+"""Minimum number of original runs that a submission needs to be compared."""
 
 _SPACE = {
     tokenize.COMMENT, tokenize.NL, tokenize.NEWLINE, tokenize.INDENT, tokenize.DEDENT,
@@ -37,7 +37,7 @@ _SPACE = {
 
 
 class Pair(NamedTuple):
-    """Two submissions, and the share of the smaller one's own runs that both have."""
+    """Two submissions, and the share of the smaller one's original runs in both."""
 
     one: str
     other: str
@@ -48,7 +48,7 @@ class Pair(NamedTuple):
 def similar(
     sources: Mapping[str, str], stub: str = "", least: float = 0.6
 ) -> list[Pair]:
-    """Return the pairs of submissions that share much of what is their own.
+    """Return the pairs of submissions that share much of their original code.
 
     Parameters
     ----------
@@ -57,7 +57,7 @@ def similar(
     stub : str
         The exported code of the released notebook.
     least : float
-        The share from which on a pair is named, 0 to 1.
+        The minimum share for a pair to be reported, 0 to 1.
 
     Returns
     -------
@@ -103,7 +103,7 @@ def runs_of(source: str) -> frozenset[tuple[str, ...]]:
 
 
 def _tokens(source: str) -> tuple[list[str], list[int]]:
-    """Return the tokens of a source, with all names alike, and their line numbers."""
+    """Return a source's tokens, with all names replaced, and their line numbers."""
     words, lines = [], []
     try:
         for token in tokenize.generate_tokens(io.StringIO(source).readline):
@@ -118,7 +118,7 @@ def _tokens(source: str) -> tuple[list[str], list[int]]:
 
 
 def _common(runs: Iterable[frozenset[tuple[str, ...]]]) -> set[tuple[str, ...]]:
-    """Return the runs that more than half of a class has, of three or more."""
+    """Return the runs that over half of a class has; none for under three students."""
     kept = list(runs)
     if len(kept) < 3:
         return set()

@@ -53,7 +53,7 @@ UNSEEN = dict.fromkeys(map(ord, "\u200b\u200c\u200d\u200e\u200f\u2060\ufeff\0"))
 
 
 def text_of(path: Path) -> str:
-    """Return a text whose every letter matters, such as a secret.
+    """Read a text file that must be decoded exactly, such as a secret.
 
     Raises `LabError` if its encoding is unknown: a guess could change a letter, and
     another secret gives other hidden cases.
@@ -131,7 +131,7 @@ def _is_word(text: str, alphabets: str) -> bool:
 
 
 def plain_word(text: str) -> str:
-    """Return what is left of a text when only its letters and digits count.
+    """Normalize a text to its lowercase letters and digits, without accents.
 
     Examples
     --------
@@ -143,7 +143,7 @@ def plain_word(text: str) -> str:
 
 
 def plain_words(text: str) -> frozenset[str]:
-    """Return the words of a text, each as `plain_word` gives it."""
+    """Return the words of a text, each normalized by `plain_word`."""
     return frozenset(map(plain_word, text.split()))
 
 
@@ -164,7 +164,7 @@ def _plain(cell: str) -> str:
 def _sheets(path: Path, data: bytes) -> list[Rows]:
     openpyxl = load("openpyxl", "notebook")
     try:
-        # Not read-only: some programs write a size into a sheet that it has not.
+        # Not read-only mode: some programs write wrong dimensions into a sheet.
         book = openpyxl.load_workbook(io.BytesIO(data), data_only=True)
     except (KeyError, ValueError, OSError, zipfile.BadZipFile) as error:
         reason = f"{path} is not a readable workbook: save it as CSV ({error})"

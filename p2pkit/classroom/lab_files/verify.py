@@ -1,4 +1,4 @@
-"""Verify: prove that a lab judges as it should.
+"""Verify that a lab grades correctly.
 
 Its solution passes every check, visible and hidden. Its stub earns nothing, nor does
 inheriting, importing or guessing. Each wrong answer loses exactly the points that its
@@ -62,18 +62,18 @@ HASH_SEED = "PYTHONHASHSEED"
 SOLUTION, STUB, NO_WORK, MUTANTS = "solution", "stub", "without work", "mutants"
 
 STUDENTS = ("", "ada", "grace")
-"""Whose parameters and seeds the solution must get along with."""
+"""Students with whose parameters and seeds the solution must pass."""
 
 
 @dataclass(frozen=True)
 class Trial:
-    """One notebook of a lab to be examined."""
+    """One variant of a lab's notebook to verify."""
 
-    root: Path  # folder of the course
-    slug: str  # which lab
+    root: Path  # the course folder
+    slug: str  # the lab
     # ``solution``, ``stub``, ``without work``, ``mutants``, or a wrong answer's name
     what: str
-    student: str = ""  # whose parameters and seeds
+    student: str = ""  # selects the parameters and seeds
 
     def __str__(self) -> str:
         whose = f", as {self.student}" if self.student else ""
@@ -82,13 +82,13 @@ class Trial:
 
 @dataclass(frozen=True)
 class Proof:
-    """What came of a trial."""
+    """The result of a verification trial."""
 
-    trial: Trial  # which one
+    trial: Trial  # the trial that was run
     points: dict[str, float]  # earned, by check
-    # What is not as it should be, in sentences; empty if all is well
+    # Error messages; empty if the trial passed
     problems: tuple[str, ...]
-    summary: str = ""  # the result, where it is not a number of points
+    summary: str = ""  # the result, if it is not a number of points
 
 
 def trials_of(
@@ -98,9 +98,9 @@ def trials_of(
     *,
     mutants: bool = True,
 ) -> list[Trial]:
-    """Return all that must be tried for some labs of a course.
+    """Return all verification trials for some labs of a course.
 
-    `course`: where they are. `chosen`: which labs. `more_students`: how many besides
+    `course`: the course. `chosen`: the labs. `more_students`: how many besides
     `STUDENTS` the solution must pass for. `mutants`: whether to test mutants too.
     """
     students = [*STUDENTS, *(f"student{n}" for n in range(1, more_students + 1))]
@@ -115,7 +115,7 @@ def trials_of(
 
 
 def verify(trials: list[Trial], jobs: int = 1) -> Iterator[Proof]:
-    """Make trials, `jobs` at a time; yield what came of each, in their order."""
+    """Run trials, `jobs` at a time, and yield their results in order."""
     with (
         _order_kept(),
         ProcessPoolExecutor(
@@ -134,9 +134,9 @@ def verify(trials: list[Trial], jobs: int = 1) -> Iterator[Proof]:
 
 @contextmanager
 def _order_kept() -> Iterator[None]:
-    """Have processes that start meanwhile keep sets in one order, as graders do.
+    """Fix the hash seed of processes started in this block, as the grader does.
 
-    A wrong answer that depends on that order is to lose the same each time.
+    A wrong answer that depends on set order then loses the same points each time.
     """
     before = os.environ.get(HASH_SEED)
     os.environ[HASH_SEED] = "0"
@@ -149,7 +149,7 @@ def _order_kept() -> Iterator[None]:
 
 
 def _end_with(parent: int) -> None:
-    """Have this worker end with its parent, which may be killed."""
+    """Make this worker exit when its parent dies or is killed."""
     if sys.platform == "linux":
         from p2pkit.classroom.sandbox.walls import die_with
 
@@ -157,7 +157,7 @@ def _end_with(parent: int) -> None:
 
 
 def prove(trial: Trial) -> Proof:
-    """Make one trial: examine its notebook, with cases seen and hidden."""
+    """Run one trial: check its notebook with the visible and hidden cases."""
     try:
         with explained("the lab raised an error"):
             return _proved(trial)
@@ -176,7 +176,7 @@ def _proved(trial: Trial) -> Proof:
     plan = _plan(course, source, trial, lab)
     namespace, problems = _run(plan.notebook)
     if trial.what != SOLUTION:
-        problems = []  # a stub or a mistake may well fail; its points must be right
+        problems = []  # a stub or wrong answer may raise; only its points matter
     subject = LocalSubject(namespace, lab.all_closed)
     points = {
         check.id: points_of(lab, check, subject, trial.student, hidden[check.id])
@@ -210,16 +210,16 @@ def _mutated(
 
 
 def _run(notebook: Any) -> tuple[dict[str, Any], list[str]]:
-    """Run the code of a notebook; return its names, and what went wrong."""
+    """Run a notebook's code; return its namespace and the error messages."""
     namespace: dict[str, Any] = {"__name__": "__lab__"}
     return namespace, run_here(export(notebook), namespace)
 
 
 def sound_cases(source: Any, lab: Lab) -> dict[str, list[HiddenCase]]:
-    """Return the hidden cases of a source by check, if source and lab fit together.
+    """Validate a source against its lab, and return its hidden cases by check.
 
-    Raises `LabError` if a check has no cell, or a cell is worth something else than its
-    check, or if submissions could not be told their parameters.
+    Raises `LabError` if a check has no cell, if a cell's points differ from its
+    check's, or if submissions could not import their parameters.
     """
     home = type(lab.parameters(GENERIC)).__module__
     if home in {check.judge.__module__ for check in lab}:
@@ -263,13 +263,13 @@ def points_of(
     hidden: list[HiddenCase],
     secret: str = "",
 ) -> float:
-    """Return the points that a subject earns at a check, in cases seen and hidden."""
+    """Return a subject's points for a check, over its visible and hidden cases."""
     verdicts: list[Verdict] = []
     with watched():
         for case in _cases(lab, check, student, hidden, secret):
             verdicts.append(lab.examine(check.id, subject, case))
             if verdicts[-1].share == 0:
-                break  # the weakest counts
+                break  # the weakest case counts
     return earned(check.points, *verdicts)
 
 
@@ -286,7 +286,7 @@ def _cases(
 
 @dataclass(frozen=True)
 class _Plan:
-    """What a trial examines, with which checks, and what must be lost."""
+    """A trial's notebook, the checks to run, and the points that it must lose."""
 
     notebook: Any
     affected: tuple[Check, ...]
@@ -302,8 +302,8 @@ def _plan(course: Course, source: Any, trial: Trial, lab: Lab) -> _Plan:
     path = course.source_path(trial.slug).parent / "wrong" / f"{trial.what}.toml"
     wrong = read_wrong(path)
     for check_id in wrong.loses:
-        lab[check_id]  # says so if there is none
-    # A check that examines nothing of what was changed has passed with the solution.
+        lab[check_id]  # raises if there is no such check
+    # Skip checks of unchanged code: they already passed with the solution.
     changed = _names_changed(source, wrong)
     affected = tuple(one for one in lab if changed & set(one.names))
     return _Plan(answered_wrongly(source, wrong), affected, wrong.loses)
@@ -329,7 +329,7 @@ def _compared(
     return problems
 
 
-# Without work: what nobody may earn by inheriting, importing or guessing.
+# Without work: inheriting, importing or guessing must earn no points.
 
 KIT = Path(__file__).parents[2]
 
@@ -337,7 +337,7 @@ KIT = Path(__file__).parents[2]
 def _unearned(
     source: Any, lab: Lab, hidden: dict[str, list[HiddenCase]]
 ) -> Iterator[str]:
-    """Yield a sentence on each way in which a lab gives points for nothing."""
+    """Yield a message for each way in which a lab awards points without work."""
     text = "\n".join(cell.source for cell in source.cells if cell.cell_type != "code")
     for module in lab.closed:
         if module not in text:
@@ -353,9 +353,9 @@ def _unearned(
 
 
 def _lazy(source: Any) -> Iterator[tuple[str, str, Any]]:
-    """Yield, for each exercise, the solution with that one left to others.
+    """Yield variants of the solution in which one exercise is imported or empty.
 
-    What comes is its name, how it was left, and the notebook.
+    Each item is the exercise's name, a description of the variant, and the notebook.
     """
     stubs = {mark.grade_id: cell for cell, mark in marked(released(source))}
     for cell, mark in marked(source):
@@ -390,12 +390,12 @@ DEFINED = (ast.ClassDef, ast.FunctionDef)
 
 
 def _is_open(node: ast.AST) -> bool:
-    """Tell whether something in it is left to be written, as stubs say."""
+    """Return whether a syntax node still contains a stub."""
     return "raise NotImplementedError()" in ast.unparse(node)
 
 
 def _left_empty(node: ast.ClassDef) -> dict[str, ast.stmt]:
-    """Return a class with nothing in it, without its open methods, with empty ones."""
+    """Return variants of a class: empty, without its stubs, and with no-op stubs."""
     bare, fewer, idle = deepcopy(node), deepcopy(node), deepcopy(node)
     bare.body = [ast.Pass()]
     fewer.body = [one for one in fewer.body if not _is_open(one)] or [ast.Pass()]
@@ -409,7 +409,7 @@ def _left_empty(node: ast.ClassDef) -> dict[str, ast.stmt]:
 
 
 def _modules_with(name: str) -> list[str]:
-    """Return the modules of the kit that define a class or function of that name."""
+    """Return the p2pkit modules that define a class or function of that name."""
     form = re.compile(rf"^(class|def) {name}\b", re.MULTILINE)
     return [
         ".".join(path.relative_to(KIT.parent).with_suffix("").parts)
@@ -419,7 +419,7 @@ def _modules_with(name: str) -> list[str]:
 
 
 def _guessed(lab: Lab, solved: dict[str, Any]) -> Iterator[str]:
-    """Yield a sentence on each question that tells right from wrong for ever."""
+    """Yield a message for each question that allows unlimited guesses."""
     desk = Desk(lab, solved)
     for check in lab:
         right = {name: solved.get(name) for name in check.answers}
@@ -431,34 +431,34 @@ def _guessed(lab: Lab, solved: dict[str, Any]) -> Iterator[str]:
             yield f"check {check.id} tells whoever tries all numbers which one is right"
 
 
-# Wrong answers: plausible mistakes, and what each of them must cost.
+# Wrong answers: plausible mistakes, and the points that each must cost.
 #
-# A wrong answer is a file beside its source lab: what is wrong, in a sentence, the
-# points it must lose at each check, and the edits that make the mistake.
+# A wrong answer is a file next to its source lab. It holds a description of the
+# mistake, the points it must lose at each check, and the edits that introduce it.
 
 
 class Edit(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A change to a cell of the solution."""
 
-    cell: str  # its name
-    new: str  # what stands there instead
-    # What is replaced; it must be there exactly once. If empty, all of the cell is.
+    cell: str  # the cell's name
+    new: str  # the replacement text
+    # The text to replace, which must occur exactly once; if empty, the whole cell
     old: str = ""
 
 
 class WrongAnswer(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A mistake, and what it costs."""
+    """A mistake, and the points that it costs."""
 
-    says: str  # what is wrong, as a sentence
+    says: str  # a description of the mistake
     # The points lost, by check; at all others it must lose none
     loses: dict[str, float]
     edits: tuple[Edit, ...]  # how the solution is changed
 
 
 def read_wrong(path: Path) -> WrongAnswer:
-    """Return a wrong answer from its file.
+    """Read a wrong answer from its file.
 
-    Raises `LabError` if the file is none.
+    Raises `LabError` if the file is malformed.
     """
     try:
         return msgspec.convert(tomllib.loads(text_of(path)), WrongAnswer)

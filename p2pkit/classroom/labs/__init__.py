@@ -1,10 +1,10 @@
-"""Labs: exercises that examine what a student wrote, and explain what they found.
+"""Labs: exercises that check a student's code and explain the results.
 
-What is here is trusted: messages, settings, base classes and checks. Solutions are
-not here, and neither are the sizes of hidden cases; they stand in the source notebooks.
+This package is trusted code: messages, settings, base classes and checks. Solutions and
+the sizes of hidden cases are not here but in the source notebooks.
 
-Labs of a teacher's own are modules of this package, too, wherever they lie: in a
-notebook, which has its folder on ``sys.path`` as an empty name, beside that.
+A teacher's own labs are also modules of this package, wherever they are stored. A
+notebook, whose folder is on ``sys.path`` as "", finds them in that folder.
 """
 
 import sys

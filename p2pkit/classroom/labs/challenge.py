@@ -29,7 +29,7 @@ class Score:
     challenge: Challenge
     value: float | None  # None if a rule was broken
     run: Run  # the last run, to pass to `watch`
-    problem: str = ""  # which rule
+    problem: str = ""  # the rule that was broken
 
     @property
     def beats_target(self) -> bool:

@@ -1,4 +1,4 @@
-"""Checks: what a lab examines, one property group at a time, with points."""
+"""Checks: the graded tests of a lab, each a group of properties worth some points."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from p2pkit.harness.subject import TURNS
 from p2pkit.harness.verdict import told_once
 
 Kind = Literal["one peer", "simulated", "cost", "lossy", "sockets", "question"]
-"""How a check examines; its place in the weights of a lab follows from that."""
+"""The kind of test that a check runs, which determines its grading category."""
 
 GROUPS: Mapping[Kind, str] = {
     "one peer": "correctness",
@@ -26,21 +26,21 @@ GROUPS: Mapping[Kind, str] = {
     "sockets": "robustness",
     "question": "questions",
 }
-"""What the points of each kind count as: about 50, 20, 20 and 10 of a hundred."""
+"""The grading category of each kind; they weigh about 50, 20, 20 and 10 percent."""
 
 
 @dataclass(frozen=True)
 class Case:
-    """What one examination is made with."""
+    """The inputs of one run of a check."""
 
     parameters: Settings  # the student's own, see `Lab.parameters`
-    seed: int  # starts all chance of this examination
-    # Sizes and faults of this case, which go before the parameters
+    seed: int  # seeds all randomness of this case
+    # Sizes and faults of this case, which override the parameters
     given: Mapping[str, Any] = field(default_factory=dict)
     hidden: bool = False  # whether the student sees it only in the feedback
 
     def __getitem__(self, name: str) -> Any:
-        """Return a size: of this case, or else the student's own parameter."""
+        """Return a value of this case, or else the student's own parameter."""
         if name in self.given:
             return self.given[name]
         return getattr(self.parameters, name)
@@ -54,27 +54,27 @@ class Check:
     """One check of a lab."""
 
     id: str  # its number in teaching order, such as ``1.2``
-    sentence: str  # what is true of a right solution
-    points: float  # what it is worth
-    kind: Kind  # how it examines, see `Kind`
-    # Takes a `Subject` and a `Case`, returns a `Verdict`. What it raises as a
-    # `LabError` is told to the student.
+    sentence: str  # a statement that is true of a correct solution
+    points: float  # its maximum points
+    kind: Kind  # the kind of test, see `Kind`
+    # Takes a `Subject` and a `Case`, returns a `Verdict`. A `LabError` that it raises
+    # is shown to the student.
     judge: Judge
     # Sizes and faults of the visible case, such as ``{"runs": 10}``
     given: Mapping[str, Any] = field(default_factory=dict)
-    # Checks that come first: while one of them earns nothing, this is not examined
+    # Prerequisite checks: this one is skipped while any of them earns nothing
     needs: tuple[str, ...] = ()
-    # Which classes, functions or answers of the student it examines: the one that earns
-    # the points, and then what that one is made of
+    # The student's classes, functions or answers under test: first the one that earns
+    # the points, then those that it builds on
     names: tuple[str, ...] = ()
 
     def __call__(self, subject: Subject, case: Case) -> Verdict:
-        """Judge, and let errors through."""
+        """Run the check without catching errors."""
         return self.judge(subject, case)
 
     @property
     def group(self) -> str:
-        """What its points count as: correctness, cost, robustness or questions."""
+        """Its grading category: correctness, cost, robustness or questions."""
         return GROUPS[self.kind]
 
     @property
@@ -83,10 +83,10 @@ class Check:
         return [one for one in self.names if one.startswith("answer")]
 
     def examine(self, subject: Subject, case: Case) -> Verdict:
-        """Judge; an error of the code under examination becomes a verdict."""
+        """Run the check; an error in the code under test becomes a verdict."""
         TURNS.ended = ()
         try:
-            if self.names and self.kind != "question":  # those are about runs
+            if self.names and self.kind != "question":  # questions are about runs
                 subject.require_own(self.names)
             verdict: object = self.judge(subject, case)
             if not isinstance(verdict, Verdict):
@@ -111,7 +111,7 @@ def check(
     needs: tuple[str, ...] = (),
     **given: Any,
 ) -> Callable[[Judge], Check]:
-    """Make a check of the function below; see `Check`, whose visible case is `given`.
+    """Turn the decorated function into a `Check` whose visible case is `given`.
 
     Examples
     --------
@@ -138,7 +138,7 @@ def checks_in(module: ModuleType) -> tuple[Check, ...]:
 def essential(findings: Sequence[Finding], *places: int) -> tuple[Finding, ...]:
     """Return findings that earn nothing unless those at `places` hold.
 
-    Use it for the idea of an exercise. The other findings are still reported.
+    Use it for the key idea of an exercise. The other findings are still reported.
 
     Examples
     --------
@@ -158,10 +158,10 @@ def essential(findings: Sequence[Finding], *places: int) -> tuple[Finding, ...]:
 
 
 def earned(points: float, *verdicts: Verdict) -> float:
-    """Return the points that the weakest of some verdicts earns, to the hundredth.
+    """Return the points of the weakest verdict, rounded to two decimals.
 
-    A check that was seen and one that was hidden count together as the weaker of both:
-    what works for one seed alone does not work.
+    A visible and a hidden case count together as the weaker of the two, so code that
+    works for only one seed does not pass.
 
     Examples
     --------
@@ -171,22 +171,22 @@ def earned(points: float, *verdicts: Verdict) -> float:
     return round(points * min((one.share for one in verdicts), default=0.0), 2)
 
 
-# Questions: answers as numbers, held against what the student's own run says.
+# Questions: numeric answers, checked against the student's own run.
 #
-# What is right is never shown: who has not found it shall look at the run again.
+# The correct value is never shown, so that the student has to inspect the run again.
 
 HALF_PERCENT = 0.005
 
 ROUNDING = 1e-9
-"""What sums of floats may be off by."""
+"""Tolerance for rounding errors in sums of floats."""
 
 
 def exact(subject: Subject, case: Case, name: str, truth: float, what: str) -> Verdict:
-    """Judge an answer that is a count.
+    """Check an answer that is a count.
 
-    `subject`: whose answer. `case`: the case; its parameters have the seed of the
-    student's own run. `name`: of the answer, such as ``answer_1``. `truth`: the right
-    one. `what`: what is counted, as it follows "how many".
+    `subject`: holds the answer. `case`: its parameters have the seed of the student's
+    own run. `name`: the answer's variable, such as ``answer_1``. `truth`: the correct
+    value. `what`: the text that follows "how many".
     """
     answer = number_of(subject, name)
     finding = ask(
@@ -198,7 +198,7 @@ def exact(subject: Subject, case: Case, name: str, truth: float, what: str) -> V
 
 
 def near(subject: Subject, case: Case, name: str, truth: float, what: str) -> Verdict:
-    """Judge an answer that is a share, to the half percent; see `exact`."""
+    """Check an answer that is a share, to within half a percent; see `exact`."""
     answer = number_of(subject, name)
     finding = ask(
         f"`{name}`: which share is {what}",
@@ -212,7 +212,7 @@ def near(subject: Subject, case: Case, name: str, truth: float, what: str) -> Ve
 def together(
     subject: Subject, case: Case, truths: Mapping[str, tuple[float, float]]
 ) -> Verdict:
-    """Judge several answers as one, where each alone could be guessed in a few tries.
+    """Check several answers together, if each alone could be guessed in a few tries.
 
     `truths`: for the name of each answer, its correct value and the tolerance.
     """
@@ -227,7 +227,7 @@ def together(
 
 
 def found(subject: Subject, name: str, truth: float, room: float, what: str) -> Finding:
-    """Return a finding on one of several answers, right to within `room`."""
+    """Return a finding for one of several answers, with the tolerance `room`."""
     answer = number_of(subject, name)
     return ask(
         f"{name}: {what}",
@@ -238,17 +238,17 @@ def found(subject: Subject, name: str, truth: float, room: float, what: str) -> 
 
 
 def number_of(subject: Subject, name: str) -> float | None:
-    """Return an answer, if it is a number."""
+    """Return an answer as a float, or None if it is not a number."""
     return real(subject.value(name))
 
 
 def real(answer: Any) -> float | None:
-    """Return what came from a student's code, if it is a number."""
+    """Convert a student's value to a float; return None if it is not a number."""
     if isinstance(answer, bool) or not isinstance(answer, Real):
         return None
     try:
         return float(answer)
-    except OverflowError:  # of whole numbers alone
+    except OverflowError:  # an integer too large for a float
         return None
 
 

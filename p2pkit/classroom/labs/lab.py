@@ -30,32 +30,32 @@ from p2pkit.harness.subject import PATIENCE, TURNS, Endless, watched
 ROOM = "p2pkit.classroom.labs"
 
 WAITS = "This check runs once that one earns points"
-"""How the reason ends why a check is not examined that builds on another."""
+"""The end of the message for a check that is skipped for a failed prerequisite."""
 
 CLASSROOM = "p2pkit.classroom"
 
 CLOSED = ("p2pkit.protocols", "p2pkit.observe", "p2pkit.attacks", CLASSROOM)
-"""Rooms of the kit in which answers stand; of the last one, all but the lab itself."""
+"""Packages that contain solutions; of the last one, only the lab itself is allowed."""
 
 
 @dataclass(frozen=True)
 class Lab:
-    """A lab."""
+    """A lab: its checks, its per-student parameters, and its experiment."""
 
     slug: str  # its name, which is that of its module and of its notebook
-    title: str  # its question
+    title: str  # the title, phrased as a question
     # Takes a generator; returns the parameters of one student
     draw: Callable[[Rng], Settings]
     checks: tuple[Check, ...]  # in teaching order
-    # Takes a `Subject` and a `Case`; makes the student's own run, which questions are
-    # about
+    # Takes a `Subject` and a `Case`; performs the student's own run, which the
+    # questions are about
     experiment: Callable[[Subject, Case], Run]
-    # Modules from which exercises may take nothing; the notebook says so
+    # Modules that exercises must not use; the notebook lists them
     closed: tuple[str, ...] = CLOSED
 
     @property
     def all_closed(self) -> tuple[str, ...]:
-        """All modules from which exercises may take nothing, its checks among them."""
+        """All modules that exercises must not use, including the lab's checks."""
         found = [one for one in self.closed if one != CLASSROOM]
         if CLASSROOM in self.closed:
             rooms = {
@@ -85,11 +85,11 @@ class Lab:
 
     @property
     def points(self) -> float:
-        """What all checks are worth."""
+        """The total points of all checks."""
         return sum(check.points for check in self.checks)
 
     def parameters(self, ticket: str) -> Settings:
-        """Return the parameters of the student with a ticket."""
+        """Return the parameters that a student's ticket determines."""
         with explained(f"cannot draw the parameters of {self.slug}"):
             return self.draw(seeded(self.slug, ticket, "parameters"))
 
@@ -100,11 +100,11 @@ class Lab:
         hidden_ticket: str | None = None,
         given: Mapping[str, Any] | None = None,
     ) -> Case:
-        """Return a case of a check: the visible one, or with its ticket a hidden one.
+        """Return the visible case of a check, or a hidden one if given its ticket.
 
-        `check_id`: which check. `ticket`: decides the parameters, and the seed of the
-        visible case. `hidden_ticket`: decides the seed of a hidden case. `given`: sizes
-        and faults, in place of those of the visible case.
+        `check_id`: the check. `ticket`: determines the parameters and the visible
+        case's seed. `hidden_ticket`: determines a hidden case's seed. `given`: sizes
+        and faults that override those of the visible case.
         """
         check, hidden = self[check_id], hidden_ticket is not None
         words = (hidden_ticket, "hidden") if hidden else (ticket,)
@@ -113,10 +113,10 @@ class Lab:
         return Case(self.parameters(ticket), seed, sizes, hidden)
 
     def examine(self, check_id: str, subject: Subject, case: Case) -> Verdict:
-        """Judge one check, unless one that comes first earns nothing.
+        """Run one check, unless one of its prerequisites earns nothing.
 
-        Those that come first are judged in their visible cases, with the same
-        parameters and a seed that follows from this case.
+        Prerequisites run their visible cases, with the same parameters and a seed
+        derived from this case.
         """
         check = self[check_id]
         for first_id in check.needs:
@@ -124,19 +124,19 @@ class Lab:
             seed = seed_of(case.seed, first_id)
             visible = Case(case.parameters, seed, first.given)
             found = self.examine(first_id, subject, visible)
-            if found.share == 0:  # a loop that never ends is told at once
+            if found.share == 0:  # report an infinite loop immediately
                 return found if TURNS.ended else waits_for(first, case.seed)
         return check.examine(subject, case)
 
 
 def waits_for(first: Check, seed: int) -> Verdict:
-    """Return the verdict on a check while one that comes first earns nothing."""
+    """Return the verdict for a check whose prerequisite earns nothing."""
     reason = f"check {first.id} comes first: {first.sentence}. {WAITS}"
     return Verdict(seed=seed, stopped=reason)
 
 
 def look_in(folder: Path) -> None:
-    """Find labs in a folder as well, each a package: from now on, in this process."""
+    """Add a folder of lab packages to this process's search path."""
     places = import_module(ROOM).__path__
     if str(folder.absolute()) not in places:
         places.append(str(folder.absolute()))
@@ -196,22 +196,21 @@ def explained(what: str) -> Iterator[None]:
         raise LabError(reason) from error
 
 
-# Tickets: words that decide a student's parameters and seeds.
+# Tickets: strings that determine a student's parameters and seeds.
 #
-# A ticket comes from the student's id and the secret of the course. The visible one
-# stands in the student's notebook; the hidden one does not, and cannot be computed from
-# it.
+# A ticket is derived from the student's id and the course secret. The visible one is in
+# the student's notebook; the hidden one is not, and cannot be computed from it.
 
 GENERIC = "generic"
-"""The ticket of a notebook that was made for nobody in particular."""
+"""The ticket of a notebook that is not personalized."""
 
 
 class Desk:
-    """A lab, opened over the names of a notebook.
+    """A lab session, bound to the namespace of a notebook.
 
-    `lab`: which lab. `namespace`: ``globals()`` of the notebook. `student`: whose
-    notebook it is; empty for nobody in particular. `ticket`: decides parameters and
-    seeds; it came with the notebook.
+    `lab`: the lab. `namespace`: ``globals()`` of the notebook. `student`: the student's
+    id; empty for the generic notebook. `ticket`: determines the parameters and seeds;
+    it is part of the released notebook.
     """
 
     def __init__(
@@ -241,10 +240,10 @@ class Desk:
         return self._lab.parameters(self._ticket)
 
     def run(self) -> Run:
-        """Make your own run: the one that the questions are about.
+        """Perform your own run, which the questions are about.
 
-        It is the same each time, as long as your class is: its seed is one of your
-        parameters.
+        It is the same each time, as long as your class is unchanged: its seed is one of
+        your parameters.
 
         Returns
         -------
@@ -265,7 +264,7 @@ class Desk:
         return empty_run()
 
     def check(self, check_id: str) -> float:
-        """Examine, show the verdict, and return the points of the visible case."""
+        """Run a check's visible case, show the verdict, and return the points."""
         verdict = self._examine(check_id)
         check = self._lab[check_id]
         points = earned(check.points, verdict)
@@ -334,9 +333,9 @@ class Desk:
         return Score(challenge, round(value, 2), runs[-1] if runs else empty_run())
 
     def hidden(self, check_id: str, **given: Any) -> float:
-        """Examine a hidden case; return the points that both cases earn together.
+        """Run a hidden case; return the points that it and the visible one earn.
 
-        `check_id`: which check. `**given`: sizes and faults of the hidden case.
+        `check_id`: the check. `**given`: sizes and faults of the hidden case.
         """
         visible = self._seen.get(check_id) or self._examine(check_id)
         ticket = hidden_ticket_of(self._student, course_secret())
@@ -344,7 +343,7 @@ class Desk:
         return earned(self._lab[check_id].points, visible, self._judged(check_id, case))
 
     def grade(self) -> float:
-        """Examine all visible checks, show what came of it, and return the points."""
+        """Run all visible checks, show their verdicts, and return the total points."""
         return round(sum(self.check(check.id) for check in self._lab), 2)
 
     def _examine(self, check_id: str) -> Verdict:
@@ -353,8 +352,8 @@ class Desk:
         return verdict
 
     def _note(self, check: Check) -> str:
-        """Return why the grader may give fewer points than this check, or nothing."""
-        history = self._names.get("In", [])  # where IPython keeps what was run
+        """Return why the grader may give fewer points than this check, or ""."""
+        history = self._names.get("In", [])  # IPython's input history
         if not history:
             return ""
         from p2pkit.classroom.grading.parity import warning
@@ -362,7 +361,7 @@ class Desk:
         return warning(check, history, self._observed)
 
     def _judged(self, check_id: str, case: Case) -> Verdict:
-        """Judge; a question is not answered for who tries all numbers there are."""
+        """Run a check with a watchdog, and limit the guesses at a question."""
         check, subject = self._lab[check_id], self._subject
         guesses = GUESSES.setdefault(
             (self._lab.slug, self._ticket, check_id), Guesses()
@@ -385,11 +384,11 @@ class Desk:
 
 
 def _patience() -> int:
-    """Return how long to wait for a loop to end: less where nobody reads of it."""
+    """Return the watchdog's timeout in checks; shorter in non-interactive runs."""
     return PATIENCE // 2 if os.environ.get(NO_PICTURES) else PATIENCE
 
 
-# Guesses: answers to questions that were wrong, as long as a kernel runs.
+# Guesses: wrong answers to questions, remembered until the kernel restarts.
 
 LONG = "a call of your code took several seconds: does a loop never stop?"
 
@@ -404,17 +403,17 @@ NO_MORE = (
 
 @dataclass
 class Guesses:
-    """What was answered to one question since something in it was right."""
+    """The wrong answers to one question since its score last improved."""
 
     best: float = 0.0  # the largest share so far
     wrong: set[str] = field(default_factory=set)
 
     def is_over(self, said: str) -> bool:
-        """Tell whether a new answer would be one guess too many."""
+        """Return whether a new answer would exceed the guess limit."""
         return len(self.wrong) >= MOST_GUESSES and said not in self.wrong
 
     def note(self, said: str, verdict: Verdict) -> None:
-        """Take note of what an answer was worth, if it was looked at."""
+        """Record an answer's score, if the answer was actually checked."""
         if verdict.share > self.best:
             self.best = verdict.share
             self.wrong.clear()
@@ -423,20 +422,20 @@ class Guesses:
 
 
 GUESSES: dict[tuple[str, str, str], Guesses] = {}
-"""By lab, ticket and check: who opens the lab again has no new guesses."""
+"""Guesses by lab, ticket and check; reopening the lab does not reset them."""
 
 
 def opening(room: str) -> Callable[..., Desk]:
-    """Return the `open` of a lab, by the name of its package.
+    """Return the `open` function of the lab in the package named `room`.
 
-    The lab is looked up when it is opened: where a student's nodes live, there is one
-    without checks by then, and nothing here may keep the other.
+    The lab is looked up only when it is opened: a sandboxed node has by then a copy
+    without checks, and no reference to the original may remain.
     """
 
     def open(
         namespace: Mapping[str, Any], student: str = "", ticket: str = GENERIC
     ) -> Desk:
-        """Open this lab over the names of a notebook, see `Desk`."""
+        """Open this lab in a notebook's namespace; see `Desk`."""
         return Desk(sys.modules[room].LAB, namespace, student, ticket)
 
     return open
@@ -452,9 +451,9 @@ def course_secret() -> str:
 
 
 def require_secret(secret: str) -> None:
-    """Refuse to make or to grade personal notebooks without a secret.
+    """Require a secret for releasing or grading personal notebooks.
 
-    Raises `LabError` if there is none: then anybody could compute everybody's tickets.
+    Raises `LabError` if there is none, since anyone could then compute all tickets.
     """
     if not secret:
         reason = (
@@ -465,7 +464,7 @@ def require_secret(secret: str) -> None:
 
 
 def ticket_of(student: str, secret: str) -> str:
-    """Return the visible ticket of a student; the generic one for nobody.
+    """Return a student's visible ticket, or the generic one for an empty id.
 
     Examples
     --------

@@ -1,4 +1,4 @@
-"""Lab 0, tools and wire: solved, and there to learn how labs work."""
+"""Lab 0, tools and messages: already solved, as an introduction to the labs."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ __all__ = [
     "CODEC", "LAB", "Answered", "Config", "GaveUp", "Node", "Parameters", "Ping",
     "Pong",
 ]  # fmt: skip
-# Not `open`: whoever imports all must not lose Python's own.
+# `open` is left out, so that `import *` does not shadow the built-in.
 
 LAB = Lab(
     slug="lab0_wire",

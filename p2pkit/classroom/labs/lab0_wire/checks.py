@@ -38,8 +38,8 @@ PINGER = ("Pinger", "tick")
 BANDS = Bands(((1.0, 1.0), (1.5, 0.5), (3.0, 0.2)), floor=1.0)
 OWN_LOSS = 0.3
 FEWER = 0.25
-"""How much less than the law says may be answered: four standard deviations, at sixty
-pings."""
+"""Allowed shortfall from the expected share of answered pings: four standard deviations
+at sixty pings."""
 
 
 @check(
@@ -240,7 +240,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
 
 
 def own_run(subject: Subject, case: Case) -> Run:
-    """Let everybody ping two others, with losses and the student's own seed."""
+    """Have each node ping two others, with packet loss and the student's seed."""
     protocol = subject.protocol("Pinger", SPEC)
     return play_whole(protocol, _all_ping(case, case["seed"], OWN_LOSS))
 

@@ -1,4 +1,4 @@
-"""What the nodes of lab 0 say to each other, and what they are given."""
+"""The messages, events, settings and base class of lab 0."""
 
 from __future__ import annotations
 
@@ -14,28 +14,28 @@ Number = Annotated[int, Meta(ge=0, le=2**32 - 1)]
 
 
 class Ping(Message, frozen=True):
-    """Are you there? `number` says which ping it is, `clock` is the sender's."""
+    """A liveness probe; `number` identifies it, and `clock` is the sender's clock."""
 
     number: Number
     clock: Number = 0
 
 
 class Pong(Message, frozen=True):
-    """Yes: the answer to the ping of that number."""
+    """The reply to the ping with the same number."""
 
     number: Number
     clock: Number = 0
 
 
 class Answered(Event, frozen=True):
-    """A ping was answered, after so many tries."""
+    """A ping was answered after `tries` attempts."""
 
     number: int
     tries: int
 
 
 class GaveUp(Event, frozen=True):
-    """A ping was not answered, and is tried no more."""
+    """A ping got no reply and will not be retried."""
 
     number: int
 
@@ -44,12 +44,12 @@ class Config(Settings, frozen=True, kw_only=True):
     """Settings of a node."""
 
     timeout_s: Annotated[float, Meta(gt=0.0)] = 0.5  # seconds to wait for an answer
-    # Pings that are sent before a node gives up
+    # Number of attempts before a node gives up
     tries: Annotated[int, Meta(ge=1, le=20)] = 3
 
 
 class Node:
-    """What your class begins with: a context, settings, peers, and a clock at 0."""
+    """The base of your class: a context, settings, peers, and a clock at 0."""
 
     def __init__(self, ctx: Context, config: Config) -> None:
         self.ctx, self.config = ctx, config
@@ -57,14 +57,14 @@ class Node:
         self.clock = 0
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
-        """Keep the contacts as the view."""
+        """Store the contacts as the view."""
         self.view = tuple(contacts)
 
 
 class Parameters(Settings, frozen=True, kw_only=True):
-    """What differs from student to student."""
+    """The parameters that differ from student to student."""
 
-    nodes: int  # how many there are in your own run
+    nodes: int  # number of nodes in your own run
     tries: int  # as in `Config`
     seed: int  # of your own run
 

@@ -23,7 +23,7 @@ __all__ = [
     "LAB", "Block", "Config", "Get", "Have", "Ledger", "Moved", "Parameters", "Payment",
     "level_above", "pair_hash",
 ]  # fmt: skip
-# Not `open`: whoever imports all must not lose Python's own.
+# `open` is left out, so that `import *` does not shadow the built-in.
 
 LAB = Lab(
     slug="lab10_chain",

@@ -55,7 +55,7 @@ PROOF_HINTS = {
 def _proofs(
     case: Case, count: int
 ) -> Iterator[tuple[list[bytes], int, list[bytes], bytes]]:
-    """Yield for each leaf of a tree: all leaves, its place, its proof, the root."""
+    """Yield for each leaf of a tree: all leaves, its index, its proof, the root."""
     rng = seeded(case.seed, "leaves", count)
     levels = [[rng.randbytes(32) for _ in range(count)]]
     while len(levels[-1]) > 1:
@@ -130,7 +130,7 @@ def verifies(subject: Subject, case: Case) -> Verdict:
     return Verdict(essential(findings, 0, 1), case.seed)
 
 
-# Checks 2.1 and 3.1: one node is shown branches.
+# Checks 2.1 and 3.1: a single node receives competing branches.
 
 
 class Shown:
@@ -144,7 +144,7 @@ class Shown:
         self.follows = all(moved)
 
     def moves(self, parent: int, work: int, *coins: int) -> bool:
-        """Show it a child of the n-th block; tell whether it calls that its tip."""
+        """Send a child of block `parent`; return whether it becomes the node's tip."""
         paid = [Payment(self.unit + x, self.rng.randbytes(4).hex()) for x in coins]
         block = Block(self.ids[parent], self.unit * work, tuple(paid))
         self.ids.append(block.id)
@@ -158,9 +158,9 @@ Offer = tuple[int, ...]
 def _choices(
     subject: Subject, name: str, case: Case, *tried: tuple[str, list[Offer], str]
 ) -> Verdict:
-    """Judge for each claim that a node stays at all blocks but the last, and moves.
+    """Check for each claim that the node moves its tip only at the last block.
 
-    The first claim is the idea of the exercise.
+    The first claim is the key idea of the exercise.
     """
     findings, nodes = [], [Shown(subject, name, case) for _ in tried]
     for one, (claim, offers, hint) in zip(nodes, tried, strict=True):
@@ -206,14 +206,14 @@ def audits(subject: Subject, case: Case) -> Verdict:
     )  # fmt: skip
 
 
-# Checks 3.2, 5.1 and 5.2: a network that is cut in two, and a cheat on both sides.
+# Checks 3.2, 5.1 and 5.2: a partitioned network, with a double spend across it.
 
 TWICE = 0
-"""The coin that is spent on both sides, and once more when all is over."""
+"""The coin that is spent on both sides, and once more in the last block."""
 
 
 def divided(case: Case, seed: int, round_s: float = 1.0) -> Scenario:
-    """Return a run of two blocks a round, most of which are mined during a cut."""
+    """Return a scenario with two blocks per round, most mined during a partition."""
     nodes, count, rng = case["nodes"], case["blocks"], seeded(seed, "mining")
     # Work in distinct powers of two: no two branches tie, so all have to agree.
     works = rng.sample([2**power for power in range(count)], count)
@@ -237,7 +237,7 @@ def _agree(run: Run) -> bool:
 
 
 def _one_history(run: Run, case: Case) -> Verdict:
-    """Judge the tips by the blocks that crossed the wire."""
+    """Check the nodes' tips against the blocks that were actually sent."""
     blocks = {one.message.id: one.message for one in run.journal.of("sent", Block)}
 
     def branch(tip: bytes) -> Iterator[Block]:
@@ -270,7 +270,7 @@ SHORT_CHAINS = 20
 
 
 def _locator(subject: Subject, top: int) -> tuple[list[int], bool]:
-    """Return the student's locator for a height, and whether it keeps the rule."""
+    """Return the student's block locator for a height, and whether it is valid."""
     said = subject.call("sketch", top)
     if not isinstance(said, list) or {type(one) for one in said} != {int}:
         reason = f"sketch({top}) must return a list of heights, not {brief(said)}"
@@ -328,7 +328,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     return _one_history(run, case)
 
 
-# Questions 6.1 and 6.2: about the student's own run, which is made again here.
+# Questions 6.1 and 6.2: about the student's own run, which is repeated here.
 
 
 def own_run(subject: Subject, case: Case) -> Run:
