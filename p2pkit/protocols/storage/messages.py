@@ -54,7 +54,7 @@ class Fragment(Struct, frozen=True, array_like=True):
 
 
 class Probe(Request, frozen=True):
-    """A request for the index of the receiver's fragment of a value."""  # noqa: D400
+    """A request: which fragment of this value does the receiver hold?"""  # noqa: D400
 
     key: Key
 
