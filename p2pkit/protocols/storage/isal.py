@@ -1,8 +1,8 @@
 """The fast path: the code of ``reed_solomon.py``, computed by Intel's ISA-L.
 
-Both give the same fragments to the byte, so nodes with and without the library work
-together. ISA-L comes with pyeclib, in the extra ``fast``. Where it is missing, or does
-x
+Both give byte-identical fragments, so nodes with and without the library interoperate.
+ISA-L comes with pyeclib, in the extra ``fast``. If it is missing or does not support
+the code's parameters, ``reed_solomon.py`` is used.
 """
 
 from __future__ import annotations

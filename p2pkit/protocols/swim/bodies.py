@@ -28,7 +28,7 @@ NIL: Final = Raw(b"\xc0")
 
 
 class Body(msgspec.Struct, rename="pascal"):
-    """Base of the bodies; unknown keys are ignored, for newer versions add some."""
+    """The base of all bodies; unknown keys are ignored, as newer versions add some."""
 
 
 class PingBody(Body):

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class Probe:
-    """The probe of one period."""
+    """The state of one protocol period's probe."""
 
     def __init__(self, member: Member, began_s: float) -> None:
         self.member, self.began_s = member, began_s
@@ -32,12 +32,12 @@ class Probe:
 
 
 class Detector:
-    """Probes members, one a period."""
+    """The failure detector, which probes one member per protocol period."""
 
     def __init__(self, node: Swim) -> None:
         self.node = node
         self.probe: Probe | None = None
-        self.turn = 0  # whose in the order of members
+        self.turn = 0  # index of the next target in the probe order
         self.timers: dict[str, Timer] = {}
 
     def start(self) -> None:
@@ -68,7 +68,7 @@ class Detector:
                 return member
 
     def _on_period(self) -> None:
-        """End the probe of the last period, and begin another."""
+        """Conclude the last period's probe, and start the next one."""
         node, config = self.node, self.node.config
         if self.probe is not None:
             self._conclude(self.probe)
@@ -118,7 +118,7 @@ class Detector:
         if probe.is_answered:
             node.health.note(-1)
             return
-        # A helper that says it had no answer either shows that we hear well.
+        # A nack from a helper shows that our own connectivity is fine.
         missed = probe.helpers - probe.nacks
         node.health.note(missed if probe.helpers else +1)
         if member.is_up:

@@ -5,7 +5,7 @@ in the cluster size, so each node repeats it that often and then drops it. The
 least-sent updates go first, and a newer update about a member replaces the older one.
 Source: SWIM, sections 4.1 and 4.4; the limit and the rounds of gossip apart from
 probes are memberlist's.
-Read next: ``sync.py``, for whom gossip missed.
+Read next: ``sync.py``, for members that gossip missed.
 """
 
 from __future__ import annotations
@@ -23,23 +23,23 @@ if TYPE_CHECKING:
     from p2pkit.protocols.swim.node import Swim
 
 HEAD_BYTES, PART_BYTES = 2, 2
-"""What a compound adds, and what it adds for each part."""
+"""Overhead of a compound message: its header, and each part's length field."""
 
 MAX_PARTS = 255
 
 MAX_OTHERS = 1024
-"""Messages from above membership that wait to be told; beyond, the oldest goes."""
+"""Maximum queued user messages; beyond it the oldest is dropped."""
 
 
 class Gossip:
-    """What one node tells others, beside and apart from its probes."""
+    """One node's dissemination of updates: piggybacked, and in gossip rounds."""
 
     def __init__(self, node: Swim) -> None:
         self.node, self.queue = node, Queue()
         self.timer: Timer | None = None
 
     def start(self) -> None:
-        """Begin the rounds, at a time that chance picks."""
+        """Start the gossip rounds after a random delay."""
         period_s = self.node.config.gossip_s
         if period_s:
             first_s = self.node.ctx.rng.uniform(0.0, period_s)
@@ -50,7 +50,7 @@ class Gossip:
             self.timer.cancel()
 
     def send(self, to: Address, *messages: Message) -> None:
-        """Send messages in one datagram, filled up with claims where there is room."""
+        """Send messages in one datagram, piggybacking as many updates as fit."""
         config, parts = self.node.config, list(messages)
         if len(self.queue):
             used = HEAD_BYTES + sum(PART_BYTES + len(write(one)) for one in parts)
@@ -68,13 +68,13 @@ class Gossip:
         self.timer = node.ctx.after(config.gossip_s, self._on_round)
 
     def _is_told(self, member: Member) -> bool:
-        """Tell whether gossip goes to a member: to the dead too for a while."""
+        """Return whether a member gets gossip: it is up, or only recently dead."""
         dead_s = self.node.ctx.now() - member.changed_s
         return member.is_up or dead_s < self.node.config.gossip_to_dead_s
 
 
 class Queue:
-    """What is to be told: one claim a member, and after them what runs above."""
+    """The broadcast queue: one update per member, then the user messages."""
 
     def __init__(self) -> None:
         self._claims: dict[str, tuple[Claim, int, int]] = {}
@@ -84,16 +84,16 @@ class Queue:
         return len(self._claims) + len(self._others)
 
     def put(self, claim: Claim) -> None:
-        """Have a claim told; it takes the place of an older one about that member."""
+        """Queue an update, replacing any older one about the same member."""
         self._claims.pop(claim.node, None)
         self._claims[claim.node] = (claim, len(write(claim)), 0)
 
     def put_other(self, message: User) -> None:
-        """Have a message told that is no claim."""
+        """Queue a user message."""
         self._others.put(message.payload, (message, len(write(message)), 0))
 
     def drop(self, names: Iterable[str]) -> None:
-        """Tell nothing about these members."""
+        """Discard the queued updates about these members."""
         for name in names:
             self._claims.pop(name, None)
 
@@ -123,7 +123,7 @@ def _times_told(waiting: tuple[Any, tuple[Message, int, int]]) -> int:
 
 
 def retransmits(mult: int, size: int) -> int:
-    """Return how often one node sends a claim, among `size` members.
+    """Return how many times a node sends an update in a cluster of `size` members.
 
     Examples
     --------

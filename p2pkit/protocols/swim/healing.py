@@ -21,23 +21,23 @@ if TYPE_CHECKING:
 
 
 class Healing:
-    """Looks after the dead of one node."""
+    """Periodic probing of dead members, so that partitions heal."""
 
     def __init__(self, node: Swim) -> None:
         self.node = node
         self.timer: Timer | None = None
 
     def start(self) -> None:
-        """Begin, at a time that chance picks."""
+        """Start probing dead members after a random delay."""
         self._again(self.node.ctx.rng.uniform(0.0, self.node.config.dead_probe_s))
 
     def stop(self) -> None:
-        """Look after nobody any more."""
+        """Stop probing dead members."""
         if self.timer is not None:
             self.timer.cancel()
 
     def check(self) -> None:
-        """Tell one of the dead that it is dead; if it answers, compare tables."""
+        """Ping a random dead member with its death notice; sync if it responds."""
         for member in self.node.members.some(1, lambda one: one.state is State.DEAD):
             self._tell(member)
 

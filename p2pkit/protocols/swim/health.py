@@ -10,7 +10,7 @@ from __future__ import annotations
 
 
 class Health:
-    """How slow a node seems to itself, from 0 (healthy) to `most`.
+    """Lifeguard's local health multiplier: a score from 0 (healthy) to `most`.
 
     Examples
     --------
@@ -24,9 +24,9 @@ class Health:
         self.most, self.is_on, self.score = most, is_on, 0
 
     def note(self, change: int) -> None:
-        """Count a success as -1, a missed answer or a refutation as +1."""
+        """Adjust the score: -1 for a success, +1 for a missed ack or a refutation."""
         self.score = min(self.most, max(0, self.score + change))
 
     def scale(self, seconds: float) -> float:
-        """Return a time as long as our slowness demands."""
+        """Scale a period or timeout by the local health multiplier."""
         return seconds * (self.score + 1) if self.is_on else seconds

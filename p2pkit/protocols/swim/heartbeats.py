@@ -3,7 +3,7 @@
 What it shows: it detects every crash, but each node sends n - 1 messages per period,
 and one run of lost heartbeats on one path causes a false positive.
 Source: SWIM, section 1, on heartbeating and its faults.
-Read next: ``detector.py``, which asks one member a period instead.
+Read next: ``detector.py``, which probes one member per period instead.
 """
 
 from __future__ import annotations
@@ -32,26 +32,26 @@ from p2pkit.protocols.swim.messages import ViewChanged
 
 
 class Heartbeat(Message, frozen=True):
-    """I am alive, and know of these; a newcomer names nobody."""
+    """A heartbeat, optionally with the addresses of the members the sender knows."""
 
     sender_id: bytes
     known: tuple[Address, ...] = ()
 
 
 class HeartbeatConfig(Settings, frozen=True, kw_only=True):
-    """What can be set."""
+    """Settings of all-to-all heartbeats."""
 
     # Seconds between heartbeats, and of silence after which a member is dead
     period_s: Annotated[float, Meta(gt=0.0)] = 1.0
     silence_s: Annotated[float, Meta(gt=0.0)] = 5.0
-    max_members: Annotated[int, Meta(ge=1)] = 1024  # how many are known at most
+    max_members: Annotated[int, Meta(ge=1)] = 1024  # size limit of the member list
 
 
 class Heartbeats(Protocol):
     """A member that sends heartbeats to all; `heard` has each peer's latest time."""
 
     codec: ClassVar[MsgpackCodec] = MsgpackCodec(Heartbeat, max_bytes=65_000)
-    topology = None  # it finds the others by itself
+    topology = None  # nodes discover their peers themselves
     Config = HeartbeatConfig
 
     def __init__(self, ctx: Context, config: HeartbeatConfig | None = None) -> None:
@@ -71,7 +71,7 @@ class Heartbeats(Protocol):
             self._beat(sender, tuple(self.heard))
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
-        """Join through these addresses; ends at once."""
+        """Join through these addresses; resolves immediately."""
         for address in contacts:
             self._beat(address)
         first_s = self.ctx.rng.uniform(0.0, self.config.period_s)
@@ -99,7 +99,7 @@ class Heartbeats(Protocol):
             self.timer.cancel()
 
     def _on_period(self) -> None:
-        """Give up whom we have not heard for too long, and tell the others we live."""
+        """Remove the members that timed out, and send heartbeats to the others."""
         oldest_s = self.ctx.now() - self.config.silence_s
         for address in [one for one, at in self.heard.items() if at < oldest_s]:
             self._report(address, "dead")

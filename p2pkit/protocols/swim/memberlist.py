@@ -1,6 +1,6 @@
-"""memberlist's messages as bytes: a type, then a body, each field bounded.
+"""Encoding of memberlist's messages: a type byte, then a body with bounded fields.
 
-Read first: ``bodies.py``. Read next: ``wire.py``, for what is wrapped around them.
+Read first: ``bodies.py``. Read next: ``wire.py``, for the envelopes around them.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ PING, INDIRECT, ACK, SUSPECT, ALIVE, DEAD, PUSH_PULL = range(7)
 COMPOUND, USER, COMPRESS, ENCRYPT, NACK, CRC, FAILURE = range(7, 14)
 
 MAX_ENTRIES: Final = 16_384
-"""Members of one push/pull at most."""
+"""Maximum members in one push/pull."""
 
 
 def read(kind: type[T]) -> Callable[[bytes], T]:
-    """Return a function that reads bodies of one kind."""
+    """Return a decoder for bodies of type `kind`."""
     decode = msgspec.msgpack.Decoder(kind).decode
 
     def from_bytes(data: bytes) -> T:
@@ -51,7 +51,7 @@ compressed, user_header = read(b.CompressBody), read(b.UserBody)
 
 
 def read_ping(data: bytes) -> m.Ping:
-    """Read a ping; very old members do not name whom they mean."""
+    """Decode a ping; very old versions do not name the target node."""
     body = _ping(data)
     name = text(body.node, b.MAX_NAME_BYTES)
     by = text(body.source_node, b.MAX_NAME_BYTES)
@@ -94,7 +94,7 @@ def read_alive(data: bytes) -> m.Alive:
 
 
 def read_push_pull(data: bytes) -> m.PushPull:
-    """Read a table: a header, as many members as it says, and the user's state."""
+    """Decode a push/pull: a header, the member entries, and the user state."""
     start = end_of(data)
     if start == INCOMPLETE:
         raise RemoteProtocolError("malformed body")
@@ -102,13 +102,13 @@ def read_push_pull(data: bytes) -> m.PushPull:
     end = len(data) - header.user_state_len
     if end < start:
         raise RemoteProtocolError("malformed body")
-    # With the head of an array before them, the members are read at one stroke.
+    # Prepend an array header, so that all entries are decoded in one call.
     entries = _entries(b"\xdd" + header.nodes.to_bytes(4, "big") + data[start:end])
     return m.PushPull(header.join, tuple(map(b.entry_of, entries)), data[end:])
 
 
 def read_header(data: bytes) -> b.HeaderBody:
-    """Read what stands before the members of a table."""
+    """Decode and validate the header of a push/pull."""
     header = _header(data)
     if header.nodes > MAX_ENTRIES:
         raise RemoteProtocolError("table too large")
@@ -127,7 +127,7 @@ READERS: Final[dict[int, Callable[[bytes], Message]]] = {
     NACK: lambda data: m.Nack(_ack(data).seq_no),
     FAILURE: lambda data: m.Failure(text(_failure(data).error, b.MAX_PAYLOAD_BYTES)),
 }
-"""What reads the body behind each type byte."""
+"""The body decoder for each message type byte."""
 
 
 # Writing memberlist's messages: a type byte, then a body in old msgpack.
@@ -149,7 +149,7 @@ def _source(source: Address | None) -> tuple[msgspec.Raw, int]:
 
 @singledispatch
 def write(message: object) -> bytes:
-    """Return the bytes of a message, without any envelope around them."""
+    """Encode a message, without any envelope."""
     sentence = f"a {type(message).__name__} is not sent on its own"
     raise TypeError(sentence)
 

@@ -1,11 +1,11 @@
-"""Members: what one node believes of every other, and which claim outweighs which.
+"""The membership list, and the rules for which update overrides which state.
 
-What it shows: an incarnation is a number that a member alone raises, so of two claims
-the one at the higher incarnation is the newer. At equal incarnations the worse news
-wins, else a suspicion could never spread past the good news it corrects. The whole of
-that is the table `LEAST_LEAD`.
-Source: SWIM, section 4.2; unlike there, a member that was dead may come back at a
-higher incarnation, as in memberlist, or a partition would never heal.
+What it shows: only a member itself increments its incarnation number, so of two updates
+the one with the higher incarnation is newer. At equal incarnations the worse state
+wins; otherwise a suspicion could never override the alive state that it corrects. The
+table `LEAST_LEAD` holds all of these rules.
+Source: SWIM, section 4.2; unlike there, a dead member may come back with a higher
+incarnation, as in memberlist, or a partition would never heal.
 Read next: ``beliefs.py``.
 """
 
@@ -22,23 +22,23 @@ from p2pkit.protocols.swim.messages import Alive, Claim, Dead, Entry, Suspect
 
 
 class State(enum.StrEnum):
-    """What a node believes of a member."""
+    """A member's state in one node's membership list."""
 
     ALIVE = "alive"
-    """It answers, as far as anybody has said."""
+    """No failed probe is known for its current incarnation."""
 
     SUSPECT = "suspect"
-    """Somebody had no answer; it is given time to say that it is there."""
+    """A probe failed; the member has until a timeout to refute the suspicion."""
 
     DEAD = "dead"
-    """Nobody heard from it in that time."""
+    """The suspicion timed out without a refutation."""
 
     LEFT = "left"
-    """It said goodbye itself."""
+    """The member announced its own departure."""
 
 
 STATES: Final = tuple(State)
-"""In the order of their numbers on the wire."""
+"""The states, indexed by their numbers on the wire."""
 
 LEAST_LEAD: Final[dict[type, dict[State, int]]] = {
     Alive: {State.ALIVE: 1, State.SUSPECT: 1, State.DEAD: 1, State.LEFT: 1},
@@ -47,12 +47,12 @@ LEAST_LEAD: Final[dict[type, dict[State, int]]] = {
 }
 """How far an update's incarnation must lead to override the current state."""
 
-TRIES: Final = 4  # members looked at for each that is wanted, before all are
+TRIES: Final = 4  # random draws per wanted member before a full scan
 
 
 @dataclass(slots=True)
 class Member:
-    """One other node, as we see it."""
+    """One entry of the membership list."""
 
     name: str
     contact: Contact
@@ -64,41 +64,41 @@ class Member:
 
     @property
     def address(self) -> Address:
-        """Where it listens."""
+        """The member's listening address."""
         return self.contact.address
 
     @property
     def is_up(self) -> bool:
-        """Whether it is not given up: alive, or a suspect."""
+        """Whether the member is alive or suspect, rather than dead or left."""
         return self.state is State.ALIVE or self.state is State.SUSPECT
 
     def entry(self) -> Entry:
-        """Return what we tell others about it."""
+        """Return the member's entry for a push/pull."""
         number, state = self.incarnation, STATES.index(self.state)
         return Entry(self.name, self.address, self.meta, number, state, self.vsn)
 
 
 def outweighs(claim: Claim, member: Member) -> bool:
-    """Tell whether a claim is news, or bad enough news, about a member."""
+    """Return whether an update overrides a member's current state."""
     lead = LEAST_LEAD[type(claim)].get(member.state)
     return lead is not None and claim.incarnation - member.incarnation >= lead
 
 
 class Members:
-    """Everybody we know of but ourselves, by name, in an order that chance made."""
+    """The membership list: all other known members, by name and in random order."""
 
     def __init__(self, rng: Rng, limit: int) -> None:
         self.rng, self.limit = rng, limit
         self.by_name: dict[str, Member] = {}
-        self.order: list[Member] = []  # in which they are probed
-        self.at: Counter[Address] = Counter()  # how many of them are at an address
-        self.up = 0  # how many are not given up
+        self.order: list[Member] = []  # probe order
+        self.at: Counter[Address] = Counter()  # number of members per address
+        self.up = 0  # number of members that are alive or suspect
 
     def __iter__(self) -> Iterator[Member]:
         return iter(self.order)
 
     def add(self, member: Member) -> None:
-        """Take a new member up, at a random place; the longest dead makes room."""
+        """Insert a member at a random position; if full, evict the longest dead."""
         if len(self.order) >= self.limit:
             gone = [one for one in self.order if not one.is_up]
             if not gone:
@@ -110,30 +110,30 @@ class Members:
         self.up += member.is_up
 
     def forget(self, member: Member) -> None:
-        """Know nothing of a member any more."""
+        """Remove a member from the list."""
         del self.by_name[member.name]
         self.order.remove(member)
         self._leave_address(member)
         self.up -= member.is_up
 
     def forget_before(self, oldest_s: float) -> None:
-        """Forget who was given up, or left, before a time."""
+        """Remove the members that died or left before `oldest_s`."""
         for one in [m for m in self if not m.is_up and m.changed_s < oldest_s]:
             self.forget(one)
 
     def change(self, member: Member, state: State, number: int, now: float) -> None:
-        """Believe something new of a member."""
+        """Set a member's state and incarnation number."""
         self.up += (state in (State.ALIVE, State.SUSPECT)) - member.is_up
         member.state, member.incarnation, member.changed_s = state, number, now
 
     def move(self, member: Member, address: Address) -> None:
-        """Reach a member elsewhere from now on."""
+        """Change a member's address."""
         self._leave_address(member)
         member.contact = Contact(member.contact.id, address)
         self.at[address] += 1
 
     def some(self, count: int, fits: Callable[[Member], bool]) -> list[Member]:
-        """Return up to `count` of the members that fit, chosen at random."""
+        """Return up to `count` random members that satisfy `fits`."""
         picked = self.rng.choices(self.order, k=TRIES * count) if self.order else []
         found = [*{one.name: one for one in picked if fits(one)}.values()]
         if len(found) < count:

@@ -1,12 +1,12 @@
-"""Messages of SWIM as memberlist speaks it: probes, claims about members, tables.
+"""SWIM's messages as memberlist defines them: probes, updates and state syncs.
 
-A *probe* asks whether a member is there, itself or through helpers. A *claim* says what
-a node believes of a member: alive, suspect or dead, at an incarnation number that the
-member alone may raise. A *table* is everything one node believes, for another to
-compare over a stream. Members are known by name; a ping carries the name it means.
+A *probe* tests whether a member is alive, directly or through helpers. An update (a
+*claim*) gives a member's state: alive, suspect or dead, with an incarnation number that
+only the member may raise. A *table* is a node's full membership list, exchanged over a
+stream. Members are identified by name; a ping carries its target's name.
 Source: A. Das, I. Gupta, A. Motivala, "SWIM", DSN 2002, sections 3 and 4; the layout is
-that of memberlist, protocol versions 1 to 5. What can be set stands below. Read next:
-``members.py`` for what claims do, or ``wire.py`` for the bytes.
+that of memberlist, protocol versions 1 to 5. The settings are below.
+Read next: ``members.py`` for the effect of updates, or ``wire.py`` for the encoding.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from p2pkit.core import Address, Event, Message, Settings
 
 
 class Ping(Message, frozen=True):
-    """Are you there, you who are called `node`? Answered by `Ack` with `seq`."""
+    """A direct probe of the member `node`, answered by an `Ack` with the same `seq`."""
 
     seq: int
     node: str
@@ -28,7 +28,7 @@ class Ping(Message, frozen=True):
 
 
 class IndirectPing(Message, frozen=True):
-    """Ping `node` at `target` for me; with `nack`, say so if it does not answer."""
+    """SWIM's ping-req: probe `node` at `target`; with `nack`, report a failure too."""
 
     seq: int
     node: str
@@ -39,20 +39,20 @@ class IndirectPing(Message, frozen=True):
 
 
 class Ack(Message, frozen=True):
-    """I am there, or a helper says that it is; serf adds its coordinates."""
+    """The reply to a ping, possibly relayed by a helper; serf adds its coordinates."""
 
     seq: int
     payload: bytes = b""
 
 
 class Nack(Message, frozen=True):
-    """A helper's word that it is there itself, and the member did not answer it."""
+    """A helper's report that the target of an indirect probe did not respond."""
 
     seq: int
 
 
 class Suspect(Message, frozen=True):
-    """`by` had no answer from `node`, which was at this incarnation."""
+    """An update: `by` suspects `node` at this incarnation, after a failed probe."""
 
     incarnation: int
     node: str
@@ -60,7 +60,7 @@ class Suspect(Message, frozen=True):
 
 
 class Alive(Message, frozen=True):
-    """`node` is at `address`; `meta` is its own data, `vsn` six protocol versions."""
+    """An update: `node` is alive at `address`; `vsn` is six protocol versions."""
 
     incarnation: int
     node: str
@@ -70,7 +70,7 @@ class Alive(Message, frozen=True):
 
 
 class Dead(Message, frozen=True):
-    """`by` holds `node` for dead; said by the node itself, it has left."""
+    """An update: `by` declares `node` dead; if `by` is `node` itself, it has left."""
 
     incarnation: int
     node: str
@@ -78,7 +78,7 @@ class Dead(Message, frozen=True):
 
 
 Claim = Alive | Suspect | Dead
-"""What may be believed of a member."""
+"""A membership update about one member."""
 
 
 class Entry(Message, frozen=True):
@@ -93,9 +93,9 @@ class Entry(Message, frozen=True):
 
 
 class PushPull(Message, frozen=True):
-    """All that the sender believes; on a stream, and answered with the same.
+    """The sender's full membership list; sent on a stream, and answered in kind.
 
-    `user_state` belongs to what runs above membership, such as serf.
+    `user_state` belongs to the layer above membership, such as serf.
     """
 
     join: bool
@@ -104,31 +104,31 @@ class PushPull(Message, frozen=True):
 
 
 class User(Message, frozen=True):
-    """A message of what runs above membership, such as serf."""
+    """An opaque message of the layer above membership, such as serf."""
 
     payload: bytes
 
 
 class Failure(Message, frozen=True):
-    """Why a peer did not take what came on a stream."""
+    """The reason why a peer rejected a message on a stream."""
 
     text: str
 
 
 class Unreadable(Message, frozen=True):
-    """One part of a compound that does not decode; the others count all the same."""
+    """A part of a compound that failed to decode; the other parts still count."""
 
     reason: str
 
 
 class Compound(Message, frozen=True):
-    """Several messages in one datagram: claims ride on probes."""
+    """Several messages in one datagram, for piggybacking updates on probes."""
 
     parts: tuple[Message, ...]
 
 
 class ViewChanged(Event, frozen=True):
-    """The node believes something new of the member `peer`.
+    """The state of the member `peer` changed in this node's membership list.
 
     `state` is one of ``alive``, ``suspect``, ``dead`` and ``left``.
     """
@@ -140,7 +140,7 @@ class ViewChanged(Event, frozen=True):
 
 
 class ProbeFailed(Event, frozen=True):
-    """A probe of the member `peer` that began at `began_s` brought no answer."""
+    """A probe of the member `peer`, started at `began_s`, got no ack."""
 
     peer: int
     began_s: float
@@ -168,11 +168,11 @@ class SwimConfig(Settings, frozen=True, kw_only=True):
         it. A member is admitted only if all are compatible. For the upper layer serf
         has 2, 5, 5, and plain memberlist users such as alertmanager 0, 0, 0.
     probe_s, answer_s : float
-        Protocol period, and how long a direct answer is waited for (LAN 1 s, 0.5 s).
+        Protocol period, and the timeout of a direct probe (LAN 1 s, 0.5 s).
     helpers : int
         Members asked for an indirect probe, the paper's k (LAN 3).
     round_robin : bool
-        Probe members in turn, newly shuffled each time round (paper 4.3), and not each
+        Probe members in turn, reshuffled after each pass (paper 4.3), and not each
         at random (paper 3.1).
     suspicion : bool
         Suspect a member first (paper 4.2); without it a failed probe is a death.
@@ -194,7 +194,7 @@ class SwimConfig(Settings, frozen=True, kw_only=True):
     gossip_to_dead_s : float
         How long gossip still goes to a dead member as well (LAN 30 s).
     dead_probe_s : float
-        How often one of the dead is probed, so that a partition heals (serf: 30 s).
+        How often a dead member is probed, so that a partition heals (serf: 30 s).
     forget_s : float
         How long the dead and those that left are remembered (serf: 24 h).
     local_health, confirmations, buddy : bool
@@ -244,12 +244,12 @@ class SwimConfig(Settings, frozen=True, kw_only=True):
 
     @classmethod
     def lan(cls, **changes: Any) -> Self:
-        """Return memberlist's settings for one site, with `changes`."""
+        """Return memberlist's LAN settings, with `changes`."""
         return cls.of(**changes)
 
     @classmethod
     def wan(cls, **changes: Any) -> Self:
-        """Return memberlist's settings for sites far apart, with `changes`."""
+        """Return memberlist's WAN settings, with `changes`."""
         return cls.of(**(WAN | changes))
 
     @classmethod

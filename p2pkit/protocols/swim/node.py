@@ -6,9 +6,9 @@ them. A periodic exchange of full tables covers members that missed one.
 Source: A. Das, I. Gupta, A. Motivala, "SWIM: Scalable Weakly-consistent Infection-style
 Process Group Membership Protocol", DSN 2002; Lifeguard, DSN-W 2018. On the wire it is
 memberlist, so programs built on that are members like any other.
-Simplified: no encryption, so whoever can forge a member's address can speak for it.
+Simplified: no encryption, so spoofing a member's address is enough to impersonate it.
 Read first: ``messages.py``. Read next: ``detector.py``, ``dissemination.py``,
-``sync.py``; then ``serf.py`` for what can stand on top.
+``sync.py``; then ``serf.py`` for a layer on top.
 """
 
 from __future__ import annotations
@@ -42,22 +42,22 @@ from p2pkit.protocols.swim.own import Own
 from p2pkit.protocols.swim.sync import Joining, Sync
 from p2pkit.protocols.swim.wire import MemberlistCodec, MemberlistFraming
 
-# Pings that wait for an answer, ours and those we send for others.
+# Pending pings: our own, and those sent on behalf of other members.
 #
-# What it shows: an answer counts from whoever was asked, with a number that nobody else
-# saw; so a peer cannot answer for another. A helper pings a member it knows itself, and
-# a bounded number at a time, so it is no tool against strangers.
+# What it shows: an ack counts only from a probed address, with a random sequence
+# number, so no peer can answer for another. A helper pings only members it knows, and a
+# bounded number at a time, so it cannot be abused to attack other hosts.
 # Source: SWIM, section 3.1; nacks are Lifeguard's, section IV.A.
 # Read next: ``detector.py``.
 
 NACK_SHARE: Final = 0.8
-"""Of the time for an answer, until a helper says that it had none: its word must be
-there before the asker's period ends."""
+"""Fraction of the probe timeout after which a helper sends a nack, which must arrive
+before the requester's protocol period ends."""
 
 
 @dataclass(slots=True)
 class Pending:
-    """One ping under way: from where an answer counts, and what it changes."""
+    """A ping in flight: the addresses that may answer it, and its callbacks."""
 
     sources: set[Address]
     on_ack: Callable[[], None]
@@ -65,12 +65,12 @@ class Pending:
 
 
 class Pings:
-    """The pings of one node that wait, by number."""
+    """One node's pings in flight, by sequence number."""
 
     def __init__(self, node: Swim) -> None:
         self.node = node
         self.waiting: dict[int, Pending] = {}
-        self.relayed = 0  # how many of them are for others
+        self.relayed = 0  # indirect probes in progress
 
     def expect(
         self,
@@ -78,7 +78,7 @@ class Pings:
         on_ack: Callable[[], None],
         on_nack: Callable[[], None] | None = None,
     ) -> int:
-        """Return the number of a new ping, whose answer may come from `sources`."""
+        """Register a ping that `sources` may answer; return its sequence number."""
         seq = self.node.ctx.rng.getrandbits(32)
         while seq in self.waiting:
             seq = self.node.ctx.rng.getrandbits(32)
@@ -92,7 +92,7 @@ class Pings:
         self.waiting.pop(seq, None)
 
     def on_ping(self, sender: Address, ping: Ping, *, is_member: bool) -> None:
-        """Answer whoever means us; claims ride along for members alone."""
+        """Acknowledge a ping addressed to us; piggyback updates for members only."""
         if ping.node and ping.node != self.node.name:
             raise RemoteProtocolError("ping for another node")
         if is_member:
@@ -107,14 +107,14 @@ class Pings:
         self.waiting.pop(ack.seq).on_ack()
 
     def on_nack(self, sender: Address, nack: Nack) -> None:
-        """Hear that a helper is there, and had no answer."""
+        """Record a helper's nack: it is reachable, but the target did not respond."""
         pending = self._pending(sender, nack.seq)
         if pending.on_nack is not None:
-            pending.sources.discard(sender)  # it counts once
+            pending.sources.discard(sender)  # count each helper once
             pending.on_nack()
 
     def on_indirect(self, sender: Address, asked: IndirectPing) -> None:
-        """Ping a member for another."""
+        """Probe a member on behalf of `sender` (ping-req)."""
         node, config = self.node, self.node.config
         member = node.members.by_name.get(asked.node)
         if member is None or member.address != asked.target:
@@ -147,27 +147,27 @@ class Pings:
 
 
 EDGES = {State.ALIVE: "member", State.SUSPECT: "suspect"}
-"""How the picture shows a member; who is given up is no neighbor."""
+"""The edge kind for each member state; dead and departed members have no edge."""
 
 GOODBYES = 32
-"""Members that are told directly when we leave; gossip and probes tell the others."""
+"""Maximum members notified directly of our leave; gossip and probes reach the rest."""
 
 
 class Delegate:
-    """What stands on top of membership, in memberlist's word: here, nothing."""
+    """Hooks for the layer above membership (memberlist's term); no-ops here."""
 
     def hear(self, payload: bytes) -> None:
-        """Handle a message that a member sent to its like."""
+        """Handle a user message from another member."""
 
     def state(self) -> bytes:
-        """Return what goes along with our table."""
+        """Return the user state to send with a push/pull."""
         return b""
 
     def merge(self, state: bytes, *, joining: bool) -> None:
-        """Take in what came with a table; `joining` is whether we joined by it."""
+        """Merge the user state of a push/pull; `joining` means it was our join."""
 
     def goodbye(self) -> tuple[Message, ...]:
-        """Return what is to be said before we say that we leave."""
+        """Return the messages to send ahead of our leave message."""
         return ()
 
 
@@ -177,7 +177,7 @@ class Swim(Protocol):
     codec = MemberlistCodec()
     framing = MemberlistFraming()
     carrier = "both"
-    topology = None  # it finds the others by itself
+    topology = None  # nodes discover their peers themselves
     id_bits = 160
     Config = m.SwimConfig
     ctx: BothContext
@@ -246,7 +246,7 @@ class Swim(Protocol):
             case m.PushPull() | m.Failure():
                 raise RemoteProtocolError("belongs on a stream")
             case _ if not is_member:
-                self.sync.meet(sender)  # perhaps it is one that we have yet to know
+                self.sync.meet(sender)  # it may be a member that we do not know yet
                 raise RemoteProtocolError("claim of a stranger")
             case m.IndirectPing():
                 self.pings.on_indirect(sender, part)
@@ -256,7 +256,7 @@ class Swim(Protocol):
                 self.delegate.hear(part.payload)
 
     def receive_stream(self, peer: Address, message: Any) -> None:
-        """Handle what came on a stream."""
+        """Handle a message received on a stream."""
         self.sync.receive(peer, message)
 
     def stop(self) -> None:
@@ -271,7 +271,7 @@ class Swim(Protocol):
             part.stop()
         self.beliefs.stop()
 
-    # What users and drivers ask a member.
+    # Methods for users and drivers.
 
     def ping(self, address: Address) -> Operation[float]:
         """Ping `address`; the result is the round-trip time in seconds."""
@@ -334,7 +334,7 @@ class Swim(Protocol):
         return {"members": self.list_members(), **waiting, **health}
 
     def save(self) -> bytes:
-        """Return our table as it goes over the wire, for a restart."""
+        """Return the membership list in wire format, for a restart."""
         return self.codec.encode(self.sync.table())
 
     def restore(self, saved: bytes) -> None:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class Own:
-    """Our own place in the table of others: name, data and incarnation."""
+    """The local member's own record: name, metadata and incarnation number."""
 
     def __init__(self, node: Swim) -> None:
         self.node, self.incarnation = node, 1
@@ -29,13 +29,13 @@ class Own:
         self.vsn = bytes(node.config.versions)
 
     def alive(self) -> Alive:
-        """Return our sign of life."""
+        """Return an `Alive` update for the local member."""
         node = self.node
         address = node.ctx.me.address
         return Alive(self.incarnation, node.name, address, self.meta, self.vsn)
 
     def hear(self, claim: Claim) -> None:
-        """Object to what is said of us, unless it is older than our last word."""
+        """Refute an update about this node, unless its incarnation is outdated."""
         node, me = self.node, self.node.ctx.me
         limit_jump(claim, self.incarnation, node.config.max_jump)
         if isinstance(claim, Alive):
@@ -53,6 +53,6 @@ class Own:
 
 
 def limit_jump(claim: Claim, known: int, most: int) -> None:
-    """Refuse a claim whose incarnation runs too far ahead of the one we know."""
+    """Reject an update whose incarnation is too far ahead of the known one."""
     if claim.incarnation - known > most:
         raise RemoteProtocolError("incarnation jumps too far")

@@ -7,7 +7,7 @@ member. A joining node gets the clocks along with the member table; otherwise it
 message would be ignored as too old.
 Source: serf's delegate.go and serf.go, versions 2 to 5 of its protocol;
 L. Lamport, "Time, Clocks, and the Ordering of Events", CACM 21 (1978).
-Left out: answers that go round by others, keys, and the vote on a name that two have.
+Left out: relayed responses, encryption keys, and name conflict resolution.
 Read first: ``node.py``.
 """
 
@@ -47,15 +47,15 @@ from p2pkit.protocols.swim.members import State
 from p2pkit.protocols.swim.messages import SwimConfig, User
 from p2pkit.protocols.swim.node import Delegate, Swim
 
-# serf's messages, which travel in memberlist's `User` and beside its tables.
+# serf's messages, carried in memberlist's `User` messages and push/pull user state.
 #
-# Each is a type byte, then a map as in ``bodies.py``. An `l_time` is a number of a
-# Lamport clock, and answers repeat the `id` of their query.
+# Each is a type byte, then a map as in ``bodies.py``. An `l_time` is a Lamport time,
+# and responses repeat the `id` of their query.
 # Source: serf's messages.go, versions 2 to 5 of its protocol.
 # Read next: ``serf.py``.
 
 ACK, NO_BROADCAST = 1, 2
-"""Flags: say that you heard the question, and this says so; do not pass it on."""
+"""Query flags: an ack is requested (or this is one); do not rebroadcast."""
 
 Time = Annotated[int, Meta(ge=0, le=2**62)]
 
@@ -81,7 +81,7 @@ class EventsBody(Body):
 
 
 class StateBody(Body):
-    """What goes along with a table; agents leave places for events empty."""
+    """serf's user state in a push/pull; agents leave unused event slots nil."""
 
     l_time: Time
     event_l_time: Time
@@ -135,12 +135,12 @@ read_tag = read(TagBody)
 
 
 def pack(body: Body) -> bytes:
-    """Return a message as it stands behind memberlist's own type byte."""
+    """Encode a serf message, as it follows memberlist's own type byte."""
     return bytes((KINDS[type(body)],)) + encode(body)
 
 
 def unpack(message: bytes) -> Any:
-    """Return the body of a message, whose class is its type."""
+    """Decode a serf message; the class of the result gives its type."""
     reader = READERS.get(message[0]) if message else None
     if reader is None:
         raise RemoteProtocolError("no message of serf")
@@ -148,25 +148,25 @@ def unpack(message: bytes) -> Any:
 
 
 MAX_BYTES: Final = 1024
-"""Longest message: serf allows as much for a query, and 512 bytes for an event."""
+"""Maximum message size: serf's limit for a query (512 bytes for an event)."""
 
 MAX_REPLY_BYTES: Final = 800
-"""Longest answer: with its head, and the longest name, it fits a message."""
+"""Maximum response payload; with its header and the longest name it fits a message."""
 
 MEMORY: Final = 512
-"""Events, and queries, that are remembered, so that each is heard once."""
+"""Maximum events, and queries, remembered for deduplication."""
 
 MAX_JUMP: Final = 65_536
-"""How far a number in a datagram may be ahead: a forged one would make the rest old."""
+"""Maximum jump of a Lamport time; a forged one would make all others look stale."""
 
 NO_WORD: Final = (0, False)
 
 PATIENCE: Final = 16
-"""Rounds of gossip that answers have, times the digits of the size of the cluster."""
+"""Query timeout in gossip rounds, multiplied by the digits of the cluster size."""
 
 
 class UserEvent(Event, frozen=True):
-    """A member published an event, and it has got here; `time` is its number."""
+    """A user event arrived at this node; `time` is its Lamport time."""
 
     name: str
     payload: bytes
@@ -174,7 +174,7 @@ class UserEvent(Event, frozen=True):
 
 
 class Asked(Event, frozen=True):
-    """A member's query has got here."""
+    """A member's query arrived at this node."""
 
     name: str
     payload: bytes
@@ -182,18 +182,18 @@ class Asked(Event, frozen=True):
 
 
 class SerfDelegate(Delegate):
-    """What a member knows beyond membership."""
+    """serf's state on top of membership: intents, events and queries."""
 
     def __init__(self, node: Swim) -> None:
         self.node = node
         self.intents, self.events, self.queries = Clock(), Clock(), Clock()
-        # The last word on each member: its time, and whether it is that it leaves.
+        # The latest intent of each member: its Lamport time, and whether it is a leave.
         self.words = Recent[str, tuple[int, bool]](node.config.max_members)
         self.replies: dict[str, bytes] = {}
         self.open: dict[int, tuple[Operation[dict[str, bytes]], dict[str, bytes]]] = {}
 
     def say(self, body: Body) -> None:
-        """Hear a message of our own: being news, it is passed on."""
+        """Broadcast our own message by handling it like a received one."""
         message = pack(body)
         if len(message) > MAX_BYTES:
             reason = (
@@ -206,12 +206,12 @@ class SerfDelegate(Delegate):
         self.say(JoinBody(self.intents.time, give(self.node.name.encode())))
 
     def goodbye(self) -> tuple[User, ...]:
-        """Say that we mean to leave, or our end would be taken for a failure."""
+        """Return a leave intent, so that our departure is not taken for a failure."""
         leave = LeaveBody(self.intents.time, give(self.node.name.encode()))
         return (User(pack(leave)),)
 
     def hear(self, payload: bytes) -> None:
-        """Handle a message, and pass it on if it was news."""
+        """Handle a message, and rebroadcast it if it is new."""
         if len(payload) > MAX_BYTES:
             raise RemoteProtocolError("message of serf too long")
         match body := unpack(payload):
@@ -230,15 +230,15 @@ class SerfDelegate(Delegate):
             self.node.gossip.queue.put_other(User(payload))
 
     def state(self) -> bytes:
-        """Return the clocks, when each member came or left, and the latest events."""
+        """Return the clocks, each member's join or leave time, and recent events."""
         members = self.node.members
         left = [one.name for one in members if one.state is State.LEFT]
         pairs = []
         for name in (self.node.name, *members.by_name):
             time, leaves = self.words.get(name, NO_WORD)
-            # An agent adds one to the time of who has left, for it left after it came.
-            # If we have the time of its leaving, that would make it grow with each
-            # table, and run away from who comes back.
+            # An agent adds one to the time of a member that left, since the leave came
+            # after the join. Sending the leave time itself would make it grow with each
+            # push/pull, and outrun a member that rejoins.
             pairs.append((give(name.encode()), encode(time - leaves)))
         packed = b"".join((b"\xdf", len(pairs).to_bytes(4, "big"), *chain(*pairs)))
         said = [
@@ -250,9 +250,9 @@ class SerfDelegate(Delegate):
         return pack(StateBody(*clocks, Raw(packed), gone, [*said]))
 
     def merge(self, state: bytes, *, joining: bool) -> None:
-        """Catch up with a member; what was said before we joined is no news to us."""
+        """Merge a member's state, ignoring events from before we joined."""
         if not state:
-            return  # it has nothing above membership
+            return  # the peer runs plain memberlist
         told = unpack(state)
         if not isinstance(told, StateBody):
             raise RemoteProtocolError("no state of serf")
@@ -269,7 +269,7 @@ class SerfDelegate(Delegate):
                 self._on_event(events.l_time, said)
 
     def close(self, number: int) -> None:
-        """End a query of ours with the answers that came."""
+        """Finish one of our queries with the responses received so far."""
         operation, answers = self.open.pop(number, (None, {}))
         if operation is not None:
             operation.finish(answers)
@@ -279,7 +279,7 @@ class SerfDelegate(Delegate):
         if time <= self.words.get(name, NO_WORD)[0]:
             return False
         if leaves and name == self.node.name and not self.node.is_leaving:
-            self.announce()  # that was before we came back
+            self.announce()  # a stale leave from before we rejoined
             return False
         self.words.put(name, (time, leaves))
         return True
@@ -295,7 +295,7 @@ class SerfDelegate(Delegate):
         if not self.queries.is_news(query.l_time, query.id):
             return False
         node, asker = self.node, (host_of(query.addr), query.port)
-        # Whoever could name a stranger there would have all members write to it.
+        # Respond only to members, or a query could make all of them flood a victim.
         is_known = asker in node.members.at or asker == node.ctx.me.address
         if is_known and self._is_meant(query.filters or ()):
             name, payload = text(query.name, MAX_BYTES), take(query.payload, MAX_BYTES)
@@ -307,10 +307,10 @@ class SerfDelegate(Delegate):
         return not query.flags & NO_BROADCAST
 
     def _is_meant(self, filters: Sequence[Raw]) -> bool:
-        """Tell whether we pass the filters of a query: names of members, and tags.
+        """Return whether this node passes a query's name and tag filters.
 
-        serf takes a tag's filter for a regular expression. Here it is plain text: some
-        expressions keep whoever tries them busy for ever.
+        serf treats a tag filter as a regular expression. Here it is plain text, since
+        some expressions take practically forever to match.
         """
         tags = dict(self.node.config.tags)
         for one in filters:
@@ -399,7 +399,7 @@ class Serf(Swim):
 
 
 class Clock:
-    """A Lamport clock, and what was said at its latest times.
+    """A Lamport clock, with the most recent messages for deduplication.
 
     Examples
     --------
@@ -409,21 +409,21 @@ class Clock:
     """
 
     def __init__(self) -> None:
-        self.time = 1  # of what is said next
-        self.since = 0  # what was said before is no news
+        self.time = 1  # Lamport time of the next message
+        self.since = 0  # older messages are ignored
         self.heard: dict[tuple[int, Any], None] = {}
 
     def catch_up(self, time: int) -> None:
         self.time = max(self.time, time)
 
     def hear(self, time: int) -> None:
-        """Be later than a time that was heard."""
+        """Advance the clock past a received time."""
         if time - self.time > MAX_JUMP:
             raise RemoteProtocolError("clock jumps too far")
         self.catch_up(time + 1)
 
     def is_news(self, time: int, said: Any) -> bool:
-        """Remember what was said at a time; tell whether it was new."""
+        """Record a message at a Lamport time; return whether it is new."""
         self.hear(time)
         if time < self.since or (time, said) in self.heard:
             return False
@@ -431,5 +431,5 @@ class Clock:
         if len(self.heard) > MEMORY:
             oldest = min(self.heard)
             del self.heard[oldest]
-            self.since = oldest[0] + 1  # or it would be news when it comes round again
+            self.since = oldest[0] + 1  # or a repeat would count as new
         return True

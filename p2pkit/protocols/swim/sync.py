@@ -41,16 +41,16 @@ if TYPE_CHECKING:
     from p2pkit.protocols.swim.node import Swim
 
 LARGE = 32
-"""Members from which on tables are compared more rarely."""
+"""Cluster size above which the push/pull interval grows."""
 
 REMEMBERED = 8
-"""Members of before a restart that are tried beside the contacts given."""
+"""Maximum members saved before a restart that are tried along with the contacts."""
 
 OnEnd = Callable[[bool], None]
 
 
 class Sync:
-    """The streams of one node: those it opened, and those that were opened to it."""
+    """One node's push/pull state syncs, over outbound and inbound streams."""
 
     def __init__(self, node: Swim) -> None:
         self.node, self.ctx = node, node.ctx
@@ -60,7 +60,7 @@ class Sync:
         self.next_meeting_s = 0.0
 
     def start(self) -> None:
-        """Begin to compare, at a time that chance picks."""
+        """Start the periodic push/pull after a random delay."""
         base_s = self.node.config.push_pull_s
         self.timer = self.ctx.after(self.ctx.rng.uniform(0, base_s), self._on_period)
 
@@ -71,7 +71,7 @@ class Sync:
                 timer.cancel()
 
     def exchange(self, to: Address, on_end: OnEnd, *, join: bool = False) -> None:
-        """Compare tables with whoever is at `to`; `on_end` hears whether it worked."""
+        """Run a push/pull with `to`; `on_end` is called with whether it succeeded."""
         exchange = self.ours.get(to)
         if exchange is None:
             stream_s = self.node.config.stream_s
@@ -79,14 +79,14 @@ class Sync:
             exchange = self.ours[to] = Exchange(join, timer)
             self.ctx.connect(to)
         if exchange.is_over:
-            on_end(exchange.was_ok)  # a moment ago: its stream is still closing
+            on_end(exchange.was_ok)  # just finished; its stream is still closing
         else:
             exchange.waiting.append(on_end)
 
     def meet(self, stranger: Address) -> None:
-        """Compare tables with somebody who knows us and whom we do not know.
+        """Start a push/pull with an unknown sender that knows this node.
 
-        At most one such stranger a period: its address may be forged.
+        At most one per protocol period, since its address may be spoofed.
         """
         now = self.ctx.now()
         if now >= self.next_meeting_s:
@@ -94,7 +94,7 @@ class Sync:
             self.exchange(stranger, lambda _: None)
 
     def on_connected(self, peer: Address) -> None:
-        """Send our table if we opened the stream, else give the peer some time."""
+        """Send our table on an outbound stream; start a timeout on an inbound one."""
         exchange = self.ours.get(peer)
         if exchange is not None:
             self.ctx.send_stream(peer, self.table(join=exchange.join))
@@ -110,7 +110,7 @@ class Sync:
             timer.cancel()
 
     def receive(self, peer: Address, message: Any) -> None:
-        """Handle what came on a stream; it carries one question and its answer."""
+        """Handle a stream message; each stream carries one request and its reply."""
         exchange = self.ours.get(peer)
         match message:
             case Ping() if exchange is None:
@@ -136,7 +136,7 @@ class Sync:
                 raise RemoteProtocolError("not asked for on a stream")
 
     def table(self, *, join: bool = False) -> PushPull:
-        """Return all we believe, ourselves included."""
+        """Return the full membership list, including this node."""
         own = self.node.own.alive()
         me = Entry(own.node, own.address, own.meta, own.incarnation, 0, own.vsn)
         others = (member.entry() for member in self.node.members)
@@ -145,7 +145,7 @@ class Sync:
     def merge(
         self, table: PushPull, *, asked: bool = False, joining: bool = False
     ) -> None:
-        """Hear each line of a table as a claim; what is refused harms no other line."""
+        """Apply each entry as an update; a rejected one does not affect the rest."""
         refused = None
         for entry in table.entries:
             try:
@@ -169,7 +169,7 @@ class Sync:
 
 
 class Exchange:
-    """One comparison that we began; who waits for it is told once."""
+    """An outbound push/pull; each waiting callback is called once."""
 
     def __init__(self, join: bool, timer: Timer) -> None:
         self.join, self.timer = join, timer
@@ -185,7 +185,7 @@ class Exchange:
 
 
 def claim_of(entry: Entry, by: str) -> Claim:
-    """Return what a line of another's table claims; its bad news is a suspicion."""
+    """Convert a push/pull entry to an update; a dead entry becomes a suspicion."""
     number, name = entry.incarnation, entry.node
     match STATES[entry.state]:
         case State.ALIVE:
@@ -197,7 +197,7 @@ def claim_of(entry: Entry, by: str) -> Claim:
 
 
 def period_s(base_s: float, size: int) -> float:
-    """Return how often whole tables are compared, among `size` members, in seconds.
+    """Return the push/pull interval for a cluster of `size` members, in seconds.
 
     Examples
     --------
@@ -210,17 +210,18 @@ def period_s(base_s: float, size: int) -> float:
 
 
 class Joining:
-    """How one node gets in; who finds nobody tries again, for others may yet start."""
+    """The join procedure; it retries if no contact responds, as one may start later."""
 
     def __init__(self, node: Swim) -> None:
         self.node = node
         self.remembered: list[Address] = []
         self.timer: Timer | None = None
         self.tables = 0
-        self.named: Counter[str] = Counter()  # in how many of those tables
+        # Number of join tables that list each member
+        self.named: Counter[str] = Counter()
 
     def remember(self, table: Any) -> None:
-        """Take up from a table of ours who was there, and our next incarnation."""
+        """Load the live members and our next incarnation from a saved table."""
         assert isinstance(table, PushPull), "our own saved table"
         for entry in table.entries:
             if entry.node == self.node.name:
@@ -230,12 +231,12 @@ class Joining:
         del self.remembered[REMEMBERED:]
 
     def count(self, entries: Sequence[Entry]) -> None:
-        """Count whom a table named that we were given for joining."""
+        """Count the members listed in a table received while joining."""
         self.tables += 1
         self.named.update({entry.node for entry in entries})
 
     def join(self, contacts: Sequence[Address], operation: Operation[int]) -> None:
-        """Compare tables with all of these; one that answers is enough."""
+        """Run a push/pull with all contacts; one success is enough."""
         node = self.node
         addresses = list(dict.fromkeys([*contacts, *self.remembered]))
         addresses = [one for one in addresses if one != node.ctx.me.address]
@@ -248,7 +249,7 @@ class Joining:
                 end()
 
         def end() -> None:
-            # What all of them told us is no news to them; what some did is to others.
+            # Do not gossip members that all contacts listed: they know them already.
             known = (name for name, times in self.named.items() if times == self.tables)
             node.gossip.queue.drop(known)
             self.tables = 0
@@ -271,7 +272,7 @@ class Joining:
 
     def _try_again(self, contacts: Sequence[Address]) -> None:
         def again() -> None:
-            if not self.node.members.up:  # nobody has found us meanwhile
+            if not self.node.members.up:  # no member has contacted us meanwhile
                 self.join(contacts, Operation("bootstrap"))
 
         self.timer = self.node.ctx.after(self.node.config.probe_s, again)

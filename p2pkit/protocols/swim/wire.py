@@ -1,9 +1,9 @@
-"""The memberlist wire: envelopes around messages.
+"""memberlist's wire format: the envelopes around messages.
 
-What it shows: a datagram is at most a checksum around a compression around a compound
-around messages, in that order and each once; anything else is refused before it costs
-something. What is compressed is expanded up to a bound.
-On a stream messages have an end but no length, so `MemberlistFraming` reads as it cuts.
+What it shows: a datagram nests at most a checksum, compression, a compound and
+messages, in that order and each once; anything else is rejected before it costs work.
+Decompression is bounded. On a stream, messages have no length prefix, so
+`MemberlistFraming` parses to split.
 Source: memberlist's net.go as seen on the wire, protocol versions 1 to 5.
 Read first: ``memberlist.py``.
 """
@@ -21,23 +21,23 @@ from p2pkit.protocols.swim.memberlist import write
 from p2pkit.protocols.swim.messages import Compound, Unreadable
 
 MAX_STREAM_BYTES: Final = 2 << 20
-"""Longest message on a stream: a table of some 12,000 members."""
+"""Maximum size of a stream message: a table of about 12,000 members."""
 
 
 class MemberlistCodec:
-    """Codec of datagrams, and of the messages that a stream is cut into."""
+    """The codec for datagrams, and for the messages framed from a stream."""
 
     max_bytes = MAX_STREAM_BYTES
 
     def encode(self, message: Message) -> bytes:
-        """Return the bytes of `message`, as old members understand them too."""
+        """Encode `message` in a form that old memberlist versions also understand."""
         return write(message)
 
     def decode(self, data: bytes) -> Any:
-        """Return the message in `data`, or a `Compound` of several.
+        """Decode the message in `data`, or a `Compound` of several.
 
-        Raises `RemoteProtocolError` if it is none of ours; one bad part of a compound
-        is an `Unreadable`.
+        Raises `RemoteProtocolError` if it is not a memberlist message; an invalid part
+        of a compound becomes an `Unreadable`.
         """
         if data[:1] == b"\x0c":
             data = _checked(data)
@@ -49,7 +49,7 @@ class MemberlistCodec:
 
 
 def uncompressed(body: bytes, most_bytes: int) -> bytes:
-    """Return the message in the body of a compression."""
+    """Decompress the body of a compress message, up to `most_bytes`."""
     found = kind.compressed(body)
     if found.algo != 0:
         raise RemoteProtocolError("unknown compression")
@@ -94,17 +94,17 @@ def _message(data: bytes) -> Any:
 
 
 class MemberlistFraming:
-    """Cuts one stream into messages.
+    """Incremental framing of one stream into messages.
 
-    To find the end of a table one has to read it member by member. So a place is kept:
-    begun anew with each byte that drips in, a table of two megabytes would cost whoever
-    listens an hour of computing, and whoever sends it nothing.
+    Finding the end of a table means parsing it entry by entry, so the position is kept
+    between calls. Restarting for each byte of a slowly sent two-megabyte table would
+    cost the receiver an hour of CPU time, and the sender nothing.
     """
 
     def __init__(self) -> None:
-        self.at = 0  # up to where a table that is under way has been read
-        self.left = 0  # members of it that are still to come
-        self.user_bytes = 0  # what follows them
+        self.at = 0  # parse offset in a partly received table
+        self.left = 0  # entries still to come
+        self.user_bytes = 0  # length of the user state after them
 
     def start(self) -> MemberlistFraming:
         """Return a framing for one stream."""
@@ -115,7 +115,7 @@ class MemberlistFraming:
         return payload
 
     def split(self, buffer: bytearray) -> list[bytes]:
-        """Take the complete messages off the front of `buffer`, uncompressed."""
+        """Remove the complete messages from `buffer`; return them decompressed."""
         messages: list[bytes] = []
         while buffer:
             end = self._end_of_message(buffer)
@@ -169,29 +169,29 @@ class MemberlistFraming:
         return end if end <= len(buffer) else INCOMPLETE
 
 
-# LZW as Go's compress/lzw writes it: low bits first, bytes as symbols.
+# LZW decompression as in Go's compress/lzw: low bits first, bytes as symbols.
 #
-# What it shows: a compressed message may stand for one a thousand times as long, so
-# whoever expands it names a bound first. Each entry of the table is a stretch of what
-# has been written already, one byte longer than the one before it: so the table holds
-# places, not copies, and takes no more than the bound either.
+# What it shows: a compressed message may expand a thousandfold, so the caller gives a
+# size limit. Each dictionary entry is a slice of the output so far, one byte longer
+# than the previous code's output. So the dictionary holds offsets, not copies, and is
+# bounded by the same limit.
 # Source: T. Welch, "A Technique for High-Performance Data Compression", IEEE Computer
 # 1984; the variant is that of GIF and of Go, with codes of 9 to 12 bits.
 
 CLEAR, END = 256, 257
-"""Codes that are no data: forget the table; nothing follows."""
+"""Control codes: reset the dictionary; end of data."""
 
 FIRST_ENTRY = 258
 
 FIRST_WIDTH, LAST_WIDTH = 9, 12
-"""Bits of a code while the table is new, and when it is full."""
+"""Code width in bits for an empty dictionary, and for a full one."""
 
 
 def expand(data: bytes, most_bytes: int) -> bytes:
-    r"""Return what `data` stands for.
+    r"""Decompress LZW data.
 
-    `data`: LZW codes, low bits first. `most_bytes`: length of the result at most.
-    Raises `RemoteProtocolError` if it stands for more, or is no LZW.
+    `data`: LZW codes, low bits first. `most_bytes`: maximum length of the result.
+    Raises `RemoteProtocolError` if the result is longer, or the data is malformed.
 
     Examples
     --------
@@ -220,20 +220,20 @@ def expand(data: bytes, most_bytes: int) -> bytes:
 
 
 class _Table:
-    """What codes from 258 on stand for: stretches of `out`, as start and end."""
+    """The LZW dictionary: codes from 258 on, as (start, end) slices of `out`."""
 
     def __init__(self, out: bytearray) -> None:
         self.out = out
         self.clear()
 
     def clear(self) -> None:
-        """Forget every entry."""
+        """Reset the dictionary."""
         self.entries: list[tuple[int, int]] = []
         self.width = FIRST_WIDTH
         self.previous: tuple[int, int] | None = None  # where the last code was written
 
     def write(self, code: int) -> None:
-        """Write what a code stands for, and enter the code before plus one byte."""
+        """Output a code's bytes, and add the previous output plus one byte."""
         out, previous, start = self.out, self.previous, len(self.out)
         if code < CLEAR:
             out.append(code)

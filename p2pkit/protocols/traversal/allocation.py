@@ -1,8 +1,8 @@
-"""An allocation: a public address that a relay lends to one client.
+"""A TURN allocation: a public address that a relay reserves for one client.
 
-What it shows: the address behaves like an address-restricted router. It lets through
-the hosts that the client has named, from any port, so a peer behind a symmetric router
-gets in. Everything expires unless the client renews it.
+What it shows: the address behaves like an address-restricted NAT. It accepts the hosts
+that the client has permitted, from any port, so a peer behind a symmetric NAT gets
+through. Everything expires unless the client refreshes it.
 Source: RFC 8656, sections 6, 9, 11 and 12.
 Read next: ``relayed.py``.
 """
@@ -27,29 +27,29 @@ from p2pkit.protocols.traversal.stun import (
 PERMISSION_S, CHANNEL_S = 300.0, 600.0
 
 MAX_DATA_BYTES = 65_456
-"""What fits a datagram together with the header of an indication."""
+"""Maximum payload that fits a datagram together with an indication's header."""
 
 
 class Refused(Exception):
-    """A request is answered with this error code."""
+    """Raised to reject a request with a STUN error code."""
 
     def __init__(self, code: int) -> None:
         self.code = code
 
 
 class Allocation:
-    """A socket at the relay, and who may use it."""
+    """A relayed socket, with its permissions and channel bindings."""
 
     to_client: Callable[[Any], None]  # set when it is granted
-    granted: tuple[bytes, Values]  # the request's id and its answer, for a resend
+    granted: tuple[bytes, Values]  # transaction id and response, for retransmissions
 
     def __init__(self, ctx: BindContext, listen: Address, max_peers: int) -> None:
         self.ctx, self.max_peers = ctx, max_peers
         self.socket = ctx.bind(listen, self._on_datagram)
         self.until_s = 0.0
-        self.permitted: dict[str, float] = {}  # hosts, and until when
+        self.permitted: dict[str, float] = {}  # expiry time by host
         self.channels: dict[int, tuple[Address, float]] = {}
-        self.numbers: dict[Address, int] = {}  # the same by peer
+        self.numbers: dict[Address, int] = {}  # channel numbers by peer
 
     def permit(self, peers: list[Address]) -> None:
         hosts = {host: self.ctx.now() + PERMISSION_S for host, _ in peers}
@@ -73,7 +73,7 @@ class Allocation:
         self.numbers[peer] = number
 
     def send(self, peer: Address, data: bytes) -> None:
-        """Pass the client's bytes on to a peer."""
+        """Relay the client's data to a permitted peer."""
         if peer[0] not in self.permitted:
             raise RemoteProtocolError("no permission")
         self.socket.send(peer, data)

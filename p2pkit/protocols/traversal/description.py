@@ -62,7 +62,7 @@ def _layer_tables(node: Traversing) -> Iterator[PanelTable]:
 
 
 class Ring(Message, frozen=True):
-    """Asks a peer to pick up."""
+    """A call request, answered by `PickUp`."""
 
     tid: bytes
 
@@ -84,7 +84,7 @@ class Phone(Protocol):
         self.called = Recent[Address, None](2)
 
     def ring(self, peer: Address) -> Operation[Any]:
-        """Call a peer; ends when it picks up."""
+        """Call a peer; resolves when it answers."""
         operation = Operation[Any]("ring")
         late = RequestTimeout(f"{format_address(peer)} did not pick up")
         self.requests.ask(peer, Ring, operation.finish, lambda: operation.fail(late))
@@ -92,14 +92,14 @@ class Phone(Protocol):
         return operation
 
     def receive(self, sender: Address, message: Ring | PickUp) -> None:
-        """Pick up, or end a call of ours."""
+        """Answer a call, or complete one of our own."""
         if isinstance(message, Ring):
             self.ctx.send(sender, PickUp(message.tid))
         elif pending := self.requests.settle(sender, message.tid):
             pending.on_reply(message)
 
     def neighbors(self) -> Iterator[Edge]:
-        """Yield its contact, the rendezvous server, and the peers called last."""
+        """Yield the rendezvous server and the most recently called peers."""
         yield from super().neighbors()
         yield from (Edge("call", Contact(0, peer)) for peer in self.called)
 

@@ -34,19 +34,19 @@ CODEC = StunCodec()
 CHANGE_HOST, CHANGE_PORT = 4, 2
 
 ROUNDS, RESEND_S, SILENCE_S = 6, 0.1, 5.0
-"""A filter is believed when six plain answers came and no other: one may be lost."""
+"""Filtering is assumed only after six rounds, since a single response may be lost."""
 
 
 class Discovered(msgspec.Struct, frozen=True):
-    """What a node found out about itself."""
+    """The result of NAT discovery: a node's public address and NAT type."""
 
     outside: Address
-    # ``public``, a kind of router, or ``unknown`` if the server has one address alone
+    # ``public``, a NAT type, or ``unknown`` if the server has only one address
     kind: str
 
 
 class Discovery:
-    """One test, from a new socket: an old one has opened holes already."""
+    """One NAT discovery run, from a new socket: a used one has open mappings."""
 
     def __init__(self, ctx: BindContext, server: Address) -> None:
         if ctx.me.address[0] in ("0.0.0.0", "::"):
