@@ -1,7 +1,7 @@
-"""A session: one live view of one cluster, however many tabs and cells show it.
+"""A session: one live view of one cluster, shared by any number of tabs and cells.
 
-A thread follows the cluster's feed and sends to every port, without ever waiting for
-one. Commands arrive by any port and run in threads of their own.
+A thread reads the cluster's feed and forwards it to every connection without blocking.
+Commands may arrive on any connection and run in worker threads.
 """
 
 from __future__ import annotations
@@ -25,19 +25,19 @@ LOOK_S = 0.1
 """Maximum wait for frames, so that closing is noticed."""
 
 MARKS_HZ = 600.0
-"""Marks a second asked of the feed; eyes follow fewer."""
+"""Maximum marks per second requested from the feed; more than a viewer can follow."""
 
 END_S = 5.0
 """Maximum seconds for the thread to end, or for the first scene to arrive."""
 
 LEISURE_S = 4.0
-"""How long a path plays if no speed is given: its own time is often milliseconds."""
+"""Default playback duration of a path, whose real duration is often milliseconds."""
 
 SLOW = 0.1
-"""Speed of virtual time up to which messages are drawn while they are in flight."""
+"""Maximum virtual-time speed at which in-flight messages are drawn."""
 
 MAX_NODES_IN_FLIGHT = 2_000
-"""Maximum cluster size for that; listing the messages takes time."""
+"""Maximum cluster size for drawing in-flight messages, which are slow to list."""
 
 SPREAD_S = 1.5
 """Seconds of the run without a new receiver after which a broadcast is drawn."""
@@ -51,7 +51,7 @@ class Port(Protocol):
     """A connection to a view."""
 
     def send(self, text: str) -> None:
-        """Send a message; never wait."""
+        """Send a message without blocking."""
         ...
 
 
@@ -64,10 +64,10 @@ class Menu(NamedTuple):
 
 
 class Session:
-    """What all tabs and cells of one view share.
+    """The state shared by all tabs and cells that show one view.
 
     `cluster` has `frames`, `now` and nodes. `layout` is as for `still`, and `speed` is
-    that of virtual time while it runs.
+    the ratio of virtual time to wall-clock time.
     """
 
     def __init__(
@@ -83,8 +83,8 @@ class Session:
         self._layout, self._speed = layout, speed
         self._ports: list[Port] = []
         self._playing, self._scene = NO_PATH, 0
-        self._lock = threading.RLock()  # of the reel and the ports
-        self._changing = threading.RLock()  # of the feed and the desk; taken first
+        self._lock = threading.RLock()  # guards the frames and the ports
+        self._changing = threading.RLock()  # guards feed and controller; taken first
         self._stop = threading.Event()
         self._round, self._rounds = threading.Condition(), 0
         self._workers = Workers(self.do)
@@ -93,7 +93,7 @@ class Session:
 
     @property
     def cluster(self) -> Any:
-        """What is shown."""
+        """The cluster being shown."""
         return self.desk.cluster
 
     def _open(self, cluster: Any) -> None:
@@ -116,11 +116,11 @@ class Session:
             self._forget()
 
     def _forget(self) -> None:
-        self.path: Any = None  # what is played
+        self.path: Any = None  # the path being played
         self.reel.key = None
         self._playing = NO_PATH | {"number": self._playing["number"] + 1}
         self._state: dict[str, Any] = self.desk.state()
-        self._flown: Any = None  # the moment whose flights are in `_state`
+        self._flown: Any = None  # when the flights in `_state` were listed
         self._spreading: tuple[Any, int, float] | None = None
 
     def start(self) -> None:
@@ -143,7 +143,7 @@ class Session:
             self._begin_again()
 
     def switch(self, name: str, virtual: bool) -> None:
-        """Have the owner of the menu start another scene and attach it."""
+        """Call the menu's callback, which starts another scene and attaches it."""
         menu = self.menu
         assert menu is not None
         if name not in menu.titles:
@@ -160,7 +160,7 @@ class Session:
         self.tell({"type": "about", "changes": self._about(live=not self.is_over)})
 
     def follow_rewind(self) -> bool:
-        """Continue with the new run if there was a rewind; return whether there was."""
+        """Switch to the new run after a rewind; return whether there was one."""
         with self._changing:
             desk = self.desk
             if desk.run is None or desk.cluster.run is desk.run:
@@ -183,7 +183,7 @@ class Session:
             self.tell(self.hello())
 
     def stop(self) -> None:
-        """Have the session end soon, without waiting for it."""
+        """Signal the session to end, without waiting for it."""
         self._stop.set()
 
     def close(self) -> None:
@@ -197,9 +197,10 @@ class Session:
         self._over()
 
     def catch_up(self) -> None:
-        """Return when the film has everything that has happened so far."""
+        """Wait until all frames produced so far have been stored."""
         with self._round:
-            # The round that is under way may have begun before.
+            # The current poll may have started before this call, so wait for the next
+            # too.
             wanted = self._rounds + 2
             self._round.wait_for(lambda: self._rounds >= wanted or self.is_over, END_S)
 
@@ -222,13 +223,13 @@ class Session:
                 self._ports.remove(port)
 
     def opening(self) -> str:
-        """Return the message that a view begins with."""
+        """Return the encoded ``hello`` message that initializes a view."""
         return encoded(self.hello())
 
     def hello(
         self, *, live: bool = True, frames: list[Frame] | None = None
     ) -> dict[str, Any]:
-        """Return the whole state as plain data, with the film's end or `frames`."""
+        """Return the whole state as plain data, with `frames` or the latest ones."""
         with self._lock:
             return {
                 "type": "hello",
@@ -248,7 +249,7 @@ class Session:
             case {"type": "clear"}:
                 self._show_path(None, NO_PATH)
             case _:
-                pass  # a hello is for the port to answer
+                pass  # the port itself answers ``hello``
 
     def do(self, name: str, arguments: Any) -> dict[str, Any]:
         """Run a command of `view.commands`, and show its effect on the controls."""
@@ -264,14 +265,14 @@ class Session:
             self.tell({"type": "lost", "text": sentence(error)})
 
     def set(self, changes: dict[str, Any], sender: str = "") -> None:
-        """Change what is shown, here and in every view."""
+        """Change settings in the session and in every view."""
         self.settings.change(changes)
         for listener in self.listeners:
             listener(changes)
         self.tell({"type": "set", "from": sender, "changes": changes})
 
     def play(self, what: Any, speed: float | None, *, step: bool = False) -> int:
-        """Let every view play a path; return how many hops it has."""
+        """Play a path in every view; return its number of hops."""
         hops = self._hops(what)
         if not hops:
             reason = "this path has no hops to play: the node sent no request"
@@ -287,7 +288,7 @@ class Session:
         return hops_of(what, getattr(self.cluster, "trace", ()), self.reel.named())
 
     def _show_path(self, path: Any, message: dict[str, Any]) -> None:
-        """Let every view play a path, or none; those that open later too."""
+        """Set or clear the path played in every view, including later ones."""
         with self._lock:
             self.path, self.reel.key = path, key_of(path)
             number, key = self._playing["number"] + 1, self.reel.key
@@ -297,7 +298,7 @@ class Session:
             self.tell(self._playing)
 
     def relayout(self, layout: str | None = None) -> None:
-        """Lay the overlay out again in every view, by another layout if named."""
+        """Recompute the layout for every view, switching to `layout` if given."""
         with self._lock:
             self.tell(self.reel.relayout(layout))
 
@@ -305,13 +306,13 @@ class Session:
         self.tell_text(encoded(message))
 
     def tell_text(self, text: str) -> None:
-        """Send a message that is encoded already."""
+        """Broadcast an already encoded message to every port."""
         with self._lock:
             for port in self._ports:
                 port.send(text)
 
     def refresh(self) -> None:
-        """Send what has changed about the controls, the history and the flights."""
+        """Send any changes to the controls, the history and in-flight messages."""
         with self._changing:
             self.follow_rewind()
             desk = self.desk

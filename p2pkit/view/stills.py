@@ -1,8 +1,8 @@
-"""Stills: the overlay as it is now, with a path of any kind drawn in.
+"""Stills: a static picture of an overlay's current state, optionally with a path.
 
-In a notebook a still shows itself as an SVG inside an image, so that it is there
-offline, in a saved and untrusted notebook, and on a page without a kernel, for a few
-kilobytes. `Still.save` writes the same picture as a file, or a page to drag and zoom.
+In a notebook a still is an SVG image element of a few kilobytes, so it is visible
+offline, in a saved or untrusted notebook, and without a kernel. `Still.save` writes the
+same picture as an image file, or as a page that can be dragged and zoomed.
 """
 
 from __future__ import annotations
@@ -48,14 +48,14 @@ def still(
         they run from sender to receiver. For a window of messages they are colored by
         time.
     layout : str or mapping, optional
-        See `view.layout.places`; chosen by what the overlay is if not given.
+        See `view.layout.places`; by default chosen from the overlay's structure.
     color_by, size_by : str or mapping
         ``in-degree``, ``degree``, ``load`` (messages so far), ``traffic`` (payload
-        bytes so far), a number for each name, or of colors ``state``.
+        bytes so far), a number for each name, or ``state`` (color only).
     source : str, optional
         Name of the node that made the lookup; not needed for a `Record`.
     trace : iterable of Record, optional
-        Where the rest of a rumor's events is found; a cluster's own if not given.
+        The trace with a rumor's other events; by default the cluster's.
     kinds : sequence of str, optional
         The kinds of edges to draw; all if not given.
 
@@ -97,7 +97,7 @@ class Still:
     Parameters
     ----------
     picture : Picture
-        What it shows.
+        The content to render.
     """
 
     def __init__(self, picture: Picture) -> None:
@@ -123,14 +123,13 @@ class Still:
         return save(self, Path(path))
 
     def _repr_html_(self) -> str:
-        # An SVG of its own would not be shown by JupyterLab until the reader trusts
-        # the notebook; an image always is.
+        # JupyterLab shows a bare SVG only in a trusted notebook, but an image always.
         return svg_image(self.svg(), self.picture.caption)
 
     def _ipython_display_(self) -> None:
         shell = notebook()
         if shell is not None and self._shown_in == shell.execution_count:
-            return  # the value of the cell, and there already
+            return  # already displayed in this cell
         from IPython.display import display
 
         bundle = {"text/html": self._repr_html_(), "text/plain": repr(self)}
@@ -141,7 +140,7 @@ class Still:
 
 
 def notebook() -> Any:
-    """Return the shell of the notebook that we run in, or None."""
-    ipython = sys.modules.get("IPython")  # loaded, if we run in it
+    """Return the IPython shell if running in a notebook kernel, else None."""
+    ipython = sys.modules.get("IPython")  # already imported inside IPython
     shell = ipython.get_ipython() if ipython is not None else None
     return shell if hasattr(shell, "kernel") else None

@@ -1,4 +1,4 @@
-"""Pictures as SVG, written by ourselves: sharp, small, and done in milliseconds."""
+"""A small, fast SVG renderer for pictures."""
 
 from __future__ import annotations
 
@@ -15,43 +15,42 @@ from p2pkit.view.layout import Place, turn_of
 from p2pkit.view.picture import KEY_COLOR, Dot, Entry, Line, Picture, Strand
 from p2pkit.view.text import escape
 
-# A picture in pixels: where dots, lines, names and the legend stand.
+# Geometry: the pixel positions of dots, lines, labels and the legend.
 
 Point = tuple[float, float]
 
 SIZE = 640
-"""Width of the drawing in pixels without long labels; the legend stands below it."""
+"""Width of the drawing in pixels, without long labels; the legend goes below it."""
 
 CENTER = SIZE / 2
 
 ROUND, SQUARE = 250, 285
-"""Pixels from the center to a circle, and to the sides of other layouts."""
+"""Radius of a circular layout and half-width of any other, in pixels."""
 
 MOST_NUMBERS = 40
-"""Hops up to which each has its number."""
+"""Maximum path length at which hops are numbered."""
 
 NUMBER_SHARES = (0.7, 0.6, 0.8, 0.5, 0.4, 0.3)
-"""How far along a hop its number may stand, the best first."""
+"""Candidate positions of a hop's number along its curve, best first."""
 
 BEND = 0.45
-"""How far a hop bends from the straight line to the middle of a circle."""
+"""How far a hop curves toward the center of a circular layout, as a fraction."""
 
 ASIDE, MOST_ASIDE = 18, 7
-"""Pixels by which hops between the same two nodes bend apart; the eighth covers the
-first."""
+"""Offset in pixels between parallel hops, and how many get distinct offsets."""
 
 ROW, GAP = 20, 34
-"""Pixels from row to row of the legend, and what an entry needs beside its text."""
+"""Legend row height, and the width of an entry without its text, in pixels."""
 
 WIDE = {"ramp": 56, "wave": 70, "sizes": 22}
-"""Pixels that the mark of an entry is wider than others."""
+"""Extra width of some legend symbols, in pixels."""
 
 Curve = tuple[Place, Place, Place]
 """Begin, control point and end of a quadratic curve."""
 
 
 class Spot(NamedTuple):
-    """An entry of the legend, and where its mark is."""
+    """A legend entry and the position of its symbol."""
 
     entry: Entry
     x: float
@@ -59,11 +58,11 @@ class Spot(NamedTuple):
 
 
 class Drawing:
-    """Where everything of a picture stands.
+    """The pixel geometry of a picture.
 
-    `at`: the middle of each dot. `radii`: how big each dot is. `labels`: the names that
-    find room. `left`, `top`, `width`, `height`: the part of the plane that is drawn.
-    `legend`: the legend, in rows. `caption_y`: the base line of the caption.
+    `at` and `radii` give each dot's center and size, and `labels` the names that fit.
+    `left`, `top`, `width` and `height` are the view box. `legend` holds the positioned
+    legend entries, and `caption_y` is the caption's baseline.
     """
 
     def __init__(self, picture: Picture) -> None:
@@ -89,9 +88,9 @@ class Drawing:
         return CENTER + place[0] * self._reach, CENTER + place[1] * self._reach
 
     def curve(self, line: Line) -> Curve:
-        """Return how a hop runs: bent inward on a circle, off the labels of its rim."""
+        """Return a hop's curve; on a circle it bends inward, away from the labels."""
         start, end = self.at[line.source], self.at[line.target]
-        # Between nodes close by a deep bend would be a hairpin.
+        # Bend less between nearby nodes, or the curve would be a hairpin.
         bend = BEND * min(1.0, dist(start, end) / ROUND) * self._is_round
         x, y = ((a + b) / 2 for a, b in zip(start, end, strict=True))
         aside_x, aside_y = self._aside(line)
@@ -100,9 +99,9 @@ class Drawing:
         return start, (x, y), end
 
     def _aside(self, line: Line) -> Place:
-        """Return how far a hop bends aside, for those before it between the same two.
+        """Return a hop's sideways offset from earlier hops between the same nodes.
 
-        The first runs straight, the next to one side of it, the third to the other.
+        The first has no offset; later ones alternate between the two sides.
         """
         place = self._repeats.get(line.number, 0)
         if not place:
@@ -114,7 +113,7 @@ class Drawing:
         return -down / long * step, across / long * step
 
     def numbers(self) -> list[tuple[Line, Place]]:
-        """Return the hops that show their number, and where: most of the way along."""
+        """Return the hops that show their number, each with the number's position."""
         path = self.picture.path
         found: list[tuple[Line, Place]] = []
         for line in path if len(path) <= MOST_NUMBERS else ():
@@ -127,7 +126,7 @@ class Drawing:
         return found
 
     def opacity(self, strand: Strand) -> float:
-        """Return how strong edges of a kind are drawn: the more, the fainter."""
+        """Return the opacity of an edge group: the more edges, the fainter."""
         faint = 0.3 if self.picture.backdrop else 1.0
         return faint * max(0.15, min(0.8, 150 / max(len(strand.pairs), 1)))
 
@@ -150,7 +149,7 @@ class Drawing:
 
 
 def _repeats(path: Sequence[Line]) -> dict[int, int]:
-    """Return for each hop, by number, how many there were between its two nodes."""
+    """Return, by hop number, how many earlier hops join the same two nodes."""
     seen: Counter[frozenset[str]] = Counter()
     found = {}
     for line in path:
@@ -161,7 +160,7 @@ def _repeats(path: Sequence[Line]) -> dict[int, int]:
 
 
 def text_x(spot: Spot) -> float:
-    """Return where the text of an entry begins."""
+    """Return the x coordinate of a legend entry's text."""
     return spot.x + 16 + WIDE.get(spot.entry.mark, 0)
 
 
@@ -176,23 +175,23 @@ def _along(curve: Curve, t: float) -> Place:
     return x, near * y1 + 2 * t * (1 - t) * yc + far * y2
 
 
-# Where names stand: beside their dots, and never over another name.
+# Label placement: next to their dots, without overlaps.
 #
-# On a circle they stand outside it, moved along it where they are too near each other.
-# Elsewhere each takes the first free spot around its dot, or is left out: a name that
-# cannot be read says nothing, and the dot still says it when pointed at.
+# On a circle, labels go outside it and are shifted along it if they are too close.
+# Otherwise each takes the first free position around its dot, or is omitted: an
+# illegible label is useless, and the dot's tooltip still has the name.
 
 LETTER, HEIGHT = 6.2, 12.0
-"""Width of a letter in pixels, at most, and height of a line, in the usual fonts."""
+"""Maximum character width and line height in pixels, for common fonts."""
 
 AWAY = 6.0
-"""Pixels from the rim of a dot to its name."""
+"""Gap between a dot's border and its label, in pixels."""
 
 
 class Label(NamedTuple):
-    """A name, where it stands (`y` is the base line), and which way it runs.
+    """A node label with its position (`y` is the baseline) and text anchor.
 
-    `leader` is where a line from the dot to a name that had to move ends.
+    `leader` holds the ends of the line from the dot to a label that was shifted.
     """
 
     text: str
@@ -228,7 +227,7 @@ def box_of(label: Label) -> tuple[float, float, float, float]:
 def around_circle(
     dots: Sequence[Dot], at: dict[str, Point], radii: dict[str, float], center: Point
 ) -> list[Label]:
-    """Return the labels of dots on a circle; none of them if there is no room."""
+    """Return the labels of dots on a circle, or none if they do not all fit."""
     named = sorted((dot for dot in dots if dot.label), key=_turn)
     if not named:
         return []
@@ -243,7 +242,7 @@ def around_circle(
         return []
     pairs = zip(turns, moved, strict=True)
     far = [abs(was - turn) * 2 * pi * radius > HEIGHT for was, turn in pairs]
-    # All on one circle, so that their distances hold; room for leaders if there are.
+    # Use one radius for all labels to keep their spacing; widen it for leader lines.
     out = radius + (10.0 if any(far) else 0.0)
     found = []
     for dot, turn, is_moved in zip(named, moved, far, strict=True):
@@ -252,7 +251,7 @@ def around_circle(
         x, y = _polar(turn, out, center)
         across = sin(2 * pi * turn)
         anchor = "start" if across > 0.5 else "end" if across < -0.5 else "middle"
-        if anchor == "middle":  # from one side to the other without a jump
+        if anchor == "middle":  # shift gradually from one side to the other
             x += across * LETTER * len(dot.label)
         found.append(
             Label(dot.label, x, y + 4 - 3 * cos(2 * pi * turn), anchor, leader)
@@ -261,11 +260,10 @@ def around_circle(
 
 
 def spread(turns: list[float], gaps: list[float]) -> list[float] | None:
-    """Move points on a circle apart, as little as that takes.
+    """Move points on a circle apart, with the least possible displacement.
 
-    `turns`: where they are, in turns from 0 to 1, sorted. `gaps`: least distance of
-    each from the next, in turns. Returns list of float or None: their new places in the
-    same order; None if the circle is too short for them.
+    `turns` are the sorted angles, from 0 to 1, and `gaps` each point's minimum distance
+    to the next. Returns the new angles in the same order, or None if they do not fit.
 
     Examples
     --------
@@ -275,7 +273,7 @@ def spread(turns: list[float], gaps: list[float]) -> list[float] | None:
     if sum(gaps) > 1:
         return None
     count = len(turns)
-    # Cut at the widest gap, where nobody has to move across.
+    # Unroll the circle at the widest gap, which no point needs to cross.
     wide = max(range(count), key=lambda i: (turns[i] - turns[i - 1]) % 1 or i == 0)
     order = [*range(wide, count), *range(wide)]
     line = [turns[i] + (i < wide) for i in order]
@@ -294,7 +292,7 @@ def spread(turns: list[float], gaps: list[float]) -> list[float] | None:
 
 
 def _level(values: list[float]) -> list[float]:
-    """Return the nearest values that never fall: pools of neighbors, each its mean."""
+    """Return the closest non-decreasing sequence (pool adjacent violators)."""
     pools: list[tuple[float, int]] = []
     for value in values:
         mean, size = value, 1
@@ -306,7 +304,7 @@ def _level(values: list[float]) -> list[float]:
 
 
 def _room(turn: float, text: str, radius: float) -> float:
-    """Return how much of a turn a label needs: its height, or on top its width."""
+    """Return the angle in turns that a label needs, by its height or its width."""
     wide, high = LETTER * len(text) + 4, HEIGHT + 2
     along = (abs(cos(2 * pi * turn)), abs(sin(2 * pi * turn)))
     steps = [
@@ -318,10 +316,10 @@ def _room(turn: float, text: str, radius: float) -> float:
 def beside(
     dots: Sequence[Dot], at: dict[str, Point], radii: dict[str, float]
 ) -> list[Label]:
-    """Return the labels that find a free spot beside their dots."""
+    """Return the labels that fit next to their dots without overlapping."""
     taken = [_dot_box(at[dot.name], radii[dot.name]) for dot in dots]
     found: list[Label] = []
-    # Nodes of a path come first: theirs are the names one looks for.
+    # Label the nodes of a path first, since the reader looks for those.
     for dot in sorted(dots, key=lambda dot: -dot.ring_width):
         if not dot.label:
             continue
@@ -368,14 +366,14 @@ CORNERS = {
     "triangleDown": (3, 0.5, 1.3),
     "hexagon": (6, 0.0, 1.1),
 }
-"""By shape: how many corners, turned by which share of a turn, and how far out."""
+"""Each polygon shape's number of corners, rotation in turns, and radius factor."""
 
 HALO = 'paint-order="stroke" stroke="#fff" stroke-width="3"'
-"""What keeps a name readable that an edge runs under."""
+"""A white outline that keeps a label legible on top of edges."""
 
 
 def write_svg(picture: Picture) -> str:
-    """Return the picture as one SVG element with all it needs."""
+    """Return the picture as a self-contained SVG element."""
     drawing = Drawing(picture)
     left, top, width = drawing.left, drawing.top, drawing.width
     parts = [
@@ -412,7 +410,7 @@ def _branches(drawing: Drawing) -> str:
 
 
 def _strand(strand: Strand, drawing: Drawing) -> str:
-    """Draw all edges of a kind as one path: a tenth of the size of one element each."""
+    """Draw all edges of a kind as one path, a tenth the size of separate elements."""
     at = drawing.at
     strokes = [
         f"M{at[a][0]:.0f} {at[a][1]:.0f}L{at[b][0]:.0f} {at[b][1]:.0f}"
@@ -455,7 +453,7 @@ def _dot(dot: Dot, drawing: Drawing) -> str:
 
 
 def shape(kind: str, at: Place, radius: float, look: str, title: str = "") -> str:
-    """Return a node's mark; `title` is what it says when it is pointed at."""
+    """Return the SVG element for a node's shape; `title` is its tooltip."""
     x, y = at
     inside = f"><title>{title}</title></" if title else "></"
     if kind == "square":
@@ -551,22 +549,22 @@ def _ramp(at: Place, colors: list[str]) -> str:
 
 
 def svg_image(svg: str, alt: str) -> str:
-    """Return an SVG as an image element, which a notebook shows untrusted too."""
+    """Return an SVG as an image element, which even untrusted notebooks display."""
     data = base64.b64encode(svg.encode()).decode()
     return f'<img alt="{escape(alt)}" src="data:image/svg+xml;base64,{data}">'
 
 
 SHARPER = 2
-"""Pixels of a PNG for one of the SVG: enough for print and for dense displays."""
+"""PNG pixels per SVG pixel: enough for print and high-density displays."""
 
 
 def png_of(svg: str) -> bytes:
-    """Return an SVG of ours as a PNG, whatever fonts this machine has.
+    """Render one of our SVGs as a PNG, independently of the installed fonts.
 
-    Raises `ModuleNotFoundError` if resvg-py or matplotlib is missing; the sentence says
-    how to install it.
+    Raises `ModuleNotFoundError`, with installation instructions, if resvg-py or
+    matplotlib is missing.
     """
-    # The painter leaves out what it has no font for: matplotlib brings one.
+    # resvg omits text for which it has no font, so use the one that matplotlib ships.
     fonts = Path(load("matplotlib", "view").get_data_path(), "fonts", "ttf")
     painted: bytes = load("resvg_py", "view").svg_to_bytes(
         svg_string=svg, zoom=SHARPER, font_files=[str(fonts / "DejaVuSans.ttf")],
@@ -576,7 +574,7 @@ def png_of(svg: str) -> bytes:
 
 
 def save(picture: Any, path: Path) -> Path:
-    """Write what has an `svg` and an `html`, as the name of the file says."""
+    """Save an object with `svg` and `html` methods in the format of the file suffix."""
     if path.suffix == ".png":
         path.write_bytes(png_of(picture.svg()))
     elif path.suffix in (".html", ".svg"):

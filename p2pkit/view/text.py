@@ -1,4 +1,4 @@
-"""Names from users stay text: in SVG, in HTML and in matplotlib's labels."""
+"""Escaping of user-supplied names for SVG, HTML and matplotlib labels."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ def printable(text: str) -> str:
 
 
 def escape(text: str, quote: bool = True) -> str:
-    """Return text as it must be written in SVG or HTML."""
+    """Return text escaped for SVG or HTML."""
     return html.escape(printable(text), quote)
 
 
 def literal(name: object) -> str:
-    """Return a label that matplotlib shows as it is, and not ``$x$`` as math."""
+    """Return a label that matplotlib shows verbatim, not parsing ``$x$`` as math."""
     return re.sub(r"\s", " ", printable(str(name))).replace("$", r"\$")

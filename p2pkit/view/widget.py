@@ -17,21 +17,21 @@ from p2pkit.view.messages import DEFAULTS, QUANTITIES, encoded
 from p2pkit.view.session import Session
 
 RENEWALS = frozenset({20, 60, 160, 400})
-"""Messages after which a view that never said hello is told everything once more.
+"""Message counts at which the full state is resent to a view that has not sent hello.
 
-While a cell blocks, its hello waits in the kernel, and what was sent before the module
-was loaded is lost; a synced trait is not.
+While a cell blocks, the hello is queued in the kernel, and messages sent before the
+module loaded are lost. A synced trait is not lost.
 """
 
 
 class OverlayWidget(anywidget.AnyWidget):
-    """A live overlay in a cell; `watch` makes it.
+    """The widget that shows a live overlay in a cell; created by `watch`.
 
-    `color_by`, `size_by`: what colors and sizes nodes, see `watch`; sizes are alike if
-    None. `kinds`: kinds of edges that are drawn; all if None. `paused`: whether the
-    picture stands. `at_s`: the moment that is shown, in seconds of the run; now if
-    None. `selected`: name of the selected node, or two names with a space: an edge.
-    `show_dead`: whether dead nodes are drawn, in gray.
+    `color_by`, `size_by`: the quantities for node color and size, see `watch`; equal
+    sizes if None. `kinds`: the edge kinds drawn; all if None. `paused`: whether the
+    picture is frozen. `at_s`: the run time shown; the present if None. `selected`: the
+    selected node's name, or two space-separated names for an edge. `show_dead`: whether
+    dead nodes are drawn, in gray.
     """
 
     _esm = traitlets.Unicode().tag(sync=True)
@@ -48,7 +48,7 @@ class OverlayWidget(anywidget.AnyWidget):
 
     def __init__(self, session: Session) -> None:
         self._session, self._sent, self._greeted = session, 0, False
-        opening = session.opening()  # what is missed until `join` is asked for
+        opening = session.opening()  # `join` later resends anything missed
         view_id = secrets.token_hex(8)
         super().__init__(
             _esm=module(), _css=style(), opening=opening, view_id=view_id,
@@ -95,7 +95,7 @@ class OverlayWidget(anywidget.AnyWidget):
 
 
 class _Port:
-    """The widget as a port: its `send` is that of ipywidgets."""
+    """An adapter for `Port`, since ipywidgets already defines the widget's `send`."""
 
     def __init__(self, widget: OverlayWidget) -> None:
         self._widget = widget

@@ -10,7 +10,7 @@ from typing import Any
 from p2pkit.view.messages import encoded, sentence
 
 QUESTIONS = frozenset({"details", "traffic", "message"})
-"""Commands with a thread of their own; all others run in the order of their clicks."""
+"""Read-only commands, run in a separate thread; all others run in order of arrival."""
 
 MAX_WAITING = 64
 """Maximum commands that wait for a thread; further ones are refused."""
@@ -24,7 +24,7 @@ Reply = Callable[[str], object]
 
 
 class Workers:
-    """Runs commands with ``do(name, arguments)``, and replies to each."""
+    """Worker threads that run commands with ``do(name, arguments)`` and reply."""
 
     def __init__(self, do: Callable[[str, Any], dict[str, Any]]) -> None:
         self._do, self._is_closed = do, False

@@ -21,13 +21,13 @@ BUCKETS = 64
 SUM_BYTES = 8
 
 PAGE_BYTES = 1000
-"""What a page of clocks or versions holds; with all around it, it fits 1200 bytes."""
+"""Maximum size of a page of clocks or versions; with framing it fits 1200 bytes."""
 
 MAX_KEY_BYTES = 64
 MAX_VALUE_BYTES = 400
 
 MAX_WRITERS = 32
-"""Writers in one clock: with the longest key and value it still fits a datagram."""
+"""Maximum writers per clock, so that the largest version still fits a datagram."""
 
 WRITER_BYTES = 8
 Item = TypeVar("Item")
@@ -38,18 +38,18 @@ Writer = Annotated[bytes, Meta(min_length=WRITER_BYTES, max_length=WRITER_BYTES)
 Count = Annotated[int, Meta(ge=1, le=2**62)]
 
 Clock = Annotated[tuple[tuple[Writer, Count], ...], Meta(max_length=MAX_WRITERS)]
-"""Writes known, by writer, in their order: a count, or for last writers the time."""
+"""Sorted (writer, counter) pairs; for last-writer-wins the counter is a timestamp."""
 
 
 class Version(Struct, frozen=True, array_like=True, gc=False):
-    """A value, None if deleted, and what its writer knew, this write included."""
+    """A value (None for a deletion) and its writer's clock, including this write."""
 
     value: Value | None
     clock: Clock
 
 
 class Summary(Message, frozen=True):
-    """A call: the sums of all my buckets."""
+    """The opening of an exchange: the checksums of all the sender's buckets."""
 
     sums: Annotated[
         bytes, Meta(min_length=BUCKETS * SUM_BYTES, max_length=BUCKETS * SUM_BYTES)
@@ -57,7 +57,7 @@ class Summary(Message, frozen=True):
 
 
 class Part(Struct, frozen=True, array_like=True, gc=False):
-    """All clocks of a bucket for keys from `first` on and before `end`, if given."""
+    """A bucket's clocks for the keys from `first` up to, but excluding, `end`."""
 
     bucket: Annotated[int, Meta(ge=0, lt=BUCKETS)]
     first: Key
@@ -66,29 +66,29 @@ class Part(Struct, frozen=True, array_like=True, gc=False):
 
 
 class Digest(Message, frozen=True):
-    """My clocks, where our sums differ."""
+    """The responder's clocks, for the buckets whose checksums differ."""
 
     parts: Annotated[tuple[Part, ...], Meta(max_length=PAGE_BYTES)]
 
 
 class Want(Message, frozen=True):
-    """Send me all versions of these keys."""
+    """A request for all versions of these keys."""
 
     keys: Annotated[tuple[Key, ...], Meta(max_length=PAGE_BYTES)]
 
 
 class Versions(Message, frozen=True):
-    """Versions of keys."""
+    """A page of (key, version) pairs."""
 
     versions: Annotated[tuple[tuple[Key, Version], ...], Meta(max_length=PAGE_BYTES)]
 
 
 class Updated(Heard, frozen=True):
-    """What stands under a key has changed at this node; nobody counts the hops."""
+    """A key's versions have changed at this node; hops are not counted."""
 
 
 def paged(items: Iterable[Item]) -> Iterator[tuple[Item, ...]]:
-    """Cut items into pages of at most `PAGE_BYTES`; each item fits one."""
+    """Split items into pages of at most `PAGE_BYTES`; each item must fit in one."""
     page: list[Item] = []
     size = 0
     for item in items:

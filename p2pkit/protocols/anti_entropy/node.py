@@ -32,7 +32,7 @@ from p2pkit.protocols.anti_entropy.store import MICROSECONDS, Store, latest, mer
 from p2pkit.protocols.fixed_view import Rounds
 
 ASKED = 8
-"""Peers called last, whose digests are still heard: an answer may take some rounds."""
+"""Number of recent peers whose digests are accepted, as a reply may take rounds."""
 
 
 class AntiEntropy(Rounds):
@@ -44,8 +44,8 @@ class AntiEntropy(Rounds):
 
     def __init__(self, ctx: Context, config: AntiEntropyConfig) -> None:
         super().__init__(ctx, config)
-        # Who comes back without a disk does not know how far it had counted, and so
-        # is another writer.
+        # A node that restarts without its saved state has lost its counter, so it must
+        # write under a new writer id.
         name = b"%d/%r" % (ctx.me.id, ctx.now())
         writer = blake2b(name, digest_size=WRITER_BYTES).digest()
         self.store = Store(merge_of(config), writer, config.max_keys)
@@ -96,7 +96,7 @@ class AntiEntropy(Rounds):
                     self._take(key, version, sender)
 
     def on_round(self) -> None:
-        """Call a random peer."""
+        """Start an exchange with a random peer."""
         self.calls = self.wants = 0
         if self.view:
             peer = self.pick()

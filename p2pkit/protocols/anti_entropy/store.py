@@ -1,8 +1,8 @@
-"""Store: what a node holds, in buckets, with a sum over each.
+"""A replica's data, hashed into buckets with one checksum each.
 
-A sum is the exclusive or of a hash of each key with its clock, so it is kept up with
-one step a change, and two nodes have the same sum if they hold the same. Which of two
-versions of a key stands is decided below, alike at all nodes.
+A checksum is the XOR of the hashes of all (key, clock) pairs, so it is updated in
+constant time, and is equal at nodes with equal data. The merge rules below decide,
+identically at all nodes, which versions of a key to keep.
 """
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ Disk = tuple[bytes, list[tuple[bytes, Version]]]
 
 
 class Store:
-    """The standing versions of each key.
+    """The current versions of each key.
 
-    `merge`: decides which versions stand. `writer`: the name that this node writes
-    under. `limit`: keys held at most.
+    `merge` resolves conflicts, `writer` is this node's writer id, and `limit` is the
+    maximum number of keys.
     """
 
     def __init__(self, merge: Merge, writer: bytes, limit: int) -> None:
@@ -60,10 +60,10 @@ class Store:
         return True
 
     def write(self, key: bytes, value: bytes | None, now_s: float) -> None:
-        """Write a value of our own, or a deletion, in place of all that stands.
+        """Write a local value or a deletion, replacing all current versions.
 
-        Raises `LocalProtocolError` if key or value are too long, or there are too many
-        keys.
+        Raises `LocalProtocolError` if the key or value is too long or the store is
+        full.
         """
         if len(key) > MAX_KEY_BYTES or len(value or b"") > MAX_VALUE_BYTES:
             reason = (
@@ -78,11 +78,11 @@ class Store:
         self.take(key, self.merge.write(old, value, self.writer, now_s))
 
     def has_room(self, key: bytes) -> bool:
-        """Tell whether a version of this key can be taken."""
+        """Return whether a version of this key can be stored within the limit."""
         return len(self.standing) < self.limit or key in self.standing
 
     def save(self) -> bytes:
-        """Return all that stands, and the name we write under."""
+        """Serialize all current versions and the writer id."""
         return encode((self.writer, list(self.versions(self.standing))))
 
     def restore(self, saved: bytes) -> None:
@@ -96,17 +96,17 @@ class Store:
         return self._buckets[bucket_of(key)].get(key, ())
 
     def sums(self) -> bytes:
-        """Return the sums of all buckets."""
+        """Return the concatenated checksums of all buckets."""
         return b"".join(one.to_bytes(SUM_BYTES, "big") for one in self._sums)
 
     def differing(self, sums: bytes) -> list[int]:
-        """Return the buckets whose sums are not those of a peer."""
+        """Return the buckets whose checksums differ from a peer's."""
         mine = self.sums()
         spans = (slice(at, at + SUM_BYTES) for at in range(0, len(mine), SUM_BYTES))
         return [i for i, span in enumerate(spans) if mine[span] != sums[span]]
 
     def parts(self, bucket: int) -> Iterator[Part]:
-        """Yield the clocks of a bucket in parts that fit a page, each with its span."""
+        """Yield a bucket's clocks in page-sized parts, each with its key range."""
         pages = list(paged(sorted(self._buckets[bucket].items()))) or [()]
         first = b""
         for page, after in zip(pages, [*pages[1:], None], strict=True):
@@ -115,7 +115,7 @@ class Store:
             first = end or b""
 
     def span(self, part: Part) -> list[bytes]:
-        """Return the keys that we hold of the span a part is complete for."""
+        """Return the local keys within a part's bucket and key range."""
         return [
             key
             for key in sorted(self._buckets[part.bucket])
@@ -123,7 +123,7 @@ class Store:
         ]
 
     def versions(self, keys: Iterable[bytes]) -> Iterator[tuple[bytes, Version]]:
-        """Yield every standing version of these keys."""
+        """Yield every current version of these keys."""
         for key in keys:
             for version in self.standing.get(key, ()):
                 yield key, version
@@ -139,44 +139,44 @@ def _hash(key: bytes, clock: Clock) -> int:
     return int.from_bytes(digest, "big")
 
 
-# Merges: which of two versions of a key stands.
+# Merge rules: which versions of a key to keep.
 #
-# Both rules give the same result in whatever order versions arrive, and however often.
-# Last writer: one version stands, and what was written meanwhile is lost without a
-# word. Version vectors: a version goes only when another one's writer knew it. Source:
-# Demers et al. 1987, section 1.1, for timestamps; Parker et al., "Detection of Mutual
+# Both rules give the same result regardless of the order and repetition of versions.
+# Last-writer-wins keeps one version and silently loses concurrent writes. With version
+# vectors, a version is dropped only if another one causally follows it. Source: Demers
+# et al. 1987, section 1.1, for timestamps; Parker et al., "Detection of Mutual
 # Inconsistency in Distributed Systems", IEEE TSE 9 (1983), for the vectors.
 
 Standing = Sequence[Version]
-"""The versions of one key that stand: none, one, or several side by side."""
+"""The current versions of one key: none, one, or several concurrent siblings."""
 
 MICROSECONDS = 1_000_000
 
 
 class Merge(Protocol):
-    """A rule; it keeps nothing, so one serves all nodes."""
+    """A conflict resolution rule; stateless, so all nodes can share one."""
 
     def write(
         self, old: Standing, value: bytes | None, writer: bytes, now_s: float
     ) -> Version:
-        """Return the version that a writer makes who knows `old`."""
+        """Return a new version, written by a node that has seen `old`."""
         ...
 
     def merge(self, old: Standing, new: Version) -> Standing:
-        """Return what stands once `new` is known; `old` itself if nothing changes."""
+        """Merge `new` into `old`; return `old` itself if nothing changes."""
         ...
 
     def clock(self, standing: Standing) -> Clock:
-        """Return one clock that stands for all of them."""
+        """Return one clock that summarizes all the versions."""
         ...
 
     def tells(self, one: Clock, other: Clock) -> bool:
-        """Whether who has clock `one` has something for who has `other`."""
+        """Return whether clock `one` covers a write that `other` lacks."""
         ...
 
 
 class LastWriter:
-    """The version with the latest time stands; of two at once, the greater writer's."""
+    """Last-writer-wins: keep the latest version; the greater writer id breaks ties."""
 
     def write(
         self, old: Standing, value: bytes | None, writer: bytes, now_s: float
@@ -190,7 +190,7 @@ class LastWriter:
         return (new,) if self.tells(new.clock, self.clock(old)) else old
 
     def clock(self, standing: Standing) -> Clock:
-        """Return the one writer there is, and the time."""
+        """Return the single version's writer and timestamp as a clock."""
         return (_latest(standing[0].clock),) if standing else ()
 
     def tells(self, one: Clock, other: Clock) -> bool:
@@ -200,9 +200,9 @@ class LastWriter:
 
 
 class VersionVectors:
-    """Versions stand side by side if none of their writers knew the other's.
+    """Version vectors: keep concurrent versions as siblings.
 
-    `max_siblings`: how many may; beyond, those with the smallest clocks go.
+    Beyond `max_siblings`, those with the smallest clocks are dropped.
     """
 
     def __init__(self, max_siblings: int) -> None:
@@ -211,7 +211,7 @@ class VersionVectors:
     def write(
         self, old: Standing, value: bytes | None, writer: bytes, now_s: float
     ) -> Version:
-        """Return a version that knows all of `old`, and so replaces them."""
+        """Return a version whose clock dominates all of `old`, replacing them."""
         counts = dict(self.clock(old))
         counts[writer] = counts.get(writer, 0) + 1
         while len(counts) > MAX_WRITERS:
@@ -220,7 +220,7 @@ class VersionVectors:
         return Version(value, tuple(sorted(counts.items())))
 
     def merge(self, old: Standing, new: Version) -> Standing:
-        """Keep all that no other one knows."""
+        """Keep the versions that no other version dominates."""
         if any(not self.tells(new.clock, one.clock) for one in old):
             return old
         kept = [one for one in old if self.tells(one.clock, new.clock)]
@@ -231,7 +231,7 @@ class VersionVectors:
         return old if standing == old else standing
 
     def clock(self, standing: Standing) -> Clock:
-        """Return the greatest count of each writer: who agrees in it agrees."""
+        """Return the element-wise maximum; it is equal for replicas that agree."""
         counts: dict[bytes, int] = {}
         for version in standing:
             for writer, count in version.clock:
@@ -245,7 +245,7 @@ class VersionVectors:
 
 
 def merge_of(config: AntiEntropyConfig) -> Merge:
-    """Return the rule that the settings name."""
+    """Return the merge rule selected by the settings."""
     if config.merge == "last-writer":
         return LastWriter()
     return VersionVectors(config.max_siblings)

@@ -1,4 +1,4 @@
-"""Messages of averaging: an offer and its settlement, or a share that needs no answer.
+"""Messages of averaging: pairwise request and reply, and push-sum's one-way share.
 
 Read next: ``pairwise.py``.
 """
@@ -19,28 +19,28 @@ Number = Annotated[int, Meta(ge=0, lt=2**32)]
 
 
 class Offer(Message, frozen=True, gc=False):
-    """My value; take half of the difference."""
+    """The sender's value; the receiver adds half of the difference to its own."""
 
     number: Number
     value: float
 
 
 class Settle(Message, frozen=True, gc=False):
-    """Answer to an `Offer`: what I took; give it away."""
+    """The reply to an `Offer`: the amount added, which the initiator subtracts."""
 
     number: Number
     taken: float
 
 
 class Share(Message, frozen=True, gc=False):
-    """Half of what the sender held."""
+    """Half of the sender's sum and weight."""
 
     sum: float
     weight: float
 
 
 MOST = 1e100
-"""Largest value, either sign: sums of millions of these are still numbers."""
+"""Maximum absolute value; a sum of millions of these is still finite."""
 
 
 class PairwiseConfig(RoundsConfig, frozen=True, kw_only=True):
@@ -70,9 +70,9 @@ class PushSumConfig(RoundsConfig, frozen=True, kw_only=True):
 
 
 def require_number(value: float) -> float:
-    """Return `value` as a float; refuse what cannot be averaged.
+    """Validate a local value and return it as a float.
 
-    Raises `LocalProtocolError` if it is infinite, not a number, or beyond `MOST`.
+    Raises `LocalProtocolError` if it is infinite, NaN, or beyond `MOST`.
     """
     if not is_fit(value):
         reason = f"{brief(value)} cannot be averaged: hold a number between +-{MOST:g}"
@@ -81,33 +81,34 @@ def require_number(value: float) -> float:
 
 
 def check_number(value: float) -> None:
-    """Refuse a number that a peer sent and nobody can average."""
+    """Reject a number from a peer that cannot be averaged."""
     if not is_fit(value):
         raise RemoteProtocolError("a number that cannot be averaged")
 
 
 def is_fit(value: float) -> bool:
-    """Tell whether a value can be averaged; NaN would be everybody's in no time."""
+    """Return whether a value can be averaged; a NaN would spread to all nodes."""
     return isfinite(value) and abs(value) <= MOST
 
 
-# Pairing: all players meet two by two, each round anew, and nobody arranges it.
+# Matching: all nodes form new pairs in each round, without a coordinator.
 #
-# Whoever knows the roster and the number of the round can shuffle the players as all
-# others do: a small cipher turns each player's number into a place, and back. Places 0
-# and 1 meet, then 2 and 3, and so on. Read first: ``pairwise.py``.
-# Source: Luby and Rackoff 1988 for the cipher; Black and Rogaway 2002 for walking on
-# until its result is a player's number.
+# From the member list and the round number, every node computes the same permutation: a
+# small Feistel cipher maps each node's index to a position, and back. Positions 0 and 1
+# are paired, then 2 and 3, and so on. Read first: ``pairwise.py``. Source: Luby and
+# Rackoff 1988 for the cipher; Black and Rogaway 2002 for cycle walking, which repeats
+# it until the result is a valid index.
 
 TURNS = 8
-"""Turns of the cipher: four would do for many players, and with six some meet often."""
+"""Feistel rounds: four suffice for many nodes, but with six some pairs meet too
+often."""
 
 
 def partner(player: int, players: int, number: int) -> int | None:
-    """Return whom a player meets in round `number`; None for who sits out.
+    """Return a node's partner in round `number`, or None if it has none.
 
-    `player`, `players`: the player, from 0, and how many there are; of an odd number
-    one sits out. `number`: the round.
+    `player` is its index from 0 among `players` nodes. If their number is odd, one is
+    left unpaired.
 
     Examples
     --------
@@ -122,7 +123,7 @@ def partner(player: int, players: int, number: int) -> int | None:
 
 
 def _walk(value: int, players: int, number: int, turns: Iterable[int]) -> int:
-    """Encipher until the result is a player; with turns reversed, decipher."""
+    """Encrypt until the result is a valid index; reversed `turns` decrypt."""
     bits = (max(players - 1, 1).bit_length() + 1) // 2  # of each half
     turns = tuple(turns)
     back = turns[0] != 0
@@ -145,14 +146,14 @@ def _mix(half: int, turn: int, number: int) -> int:
 
 
 class Roster:
-    """All players in the order of their addresses, as everybody knows it."""
+    """All nodes sorted by address, an order on which they all agree."""
 
     def __init__(self, me: Address, view: Sequence[Address]) -> None:
         self.players = sorted({me, *view})
         self.index = self.players.index(me)
 
     def partner_to_call(self, number: int) -> Address | None:
-        """Return whom to call in a round: of two partners the first one calls."""
+        """Return the peer to contact in a round; the lower index initiates."""
         other = partner(self.index, len(self.players), number)
         if other is None or other < self.index:
             return None

@@ -1,4 +1,4 @@
-"""Pairwise averaging: two nodes meet, and both go on with the mean of their values.
+"""Pairwise averaging: two nodes replace their values with the mean of the two.
 
 What it shows: the sum of all values never changes and their variance shrinks by a
 constant factor a round, so all soon hold the mean; the pairing strategy determines the
@@ -34,11 +34,11 @@ from p2pkit.protocols.averaging.messages import (
 from p2pkit.protocols.fixed_view import Rounds
 
 MAX_ANSWERED = 4096
-"""Peers whose last offer is remembered, so that one made twice is settled once."""
+"""Maximum peers whose last offer is remembered, so that a resend is applied once."""
 
 
 class Pending(Struct):
-    """An offer that is not settled yet."""
+    """An offer that has not been answered yet."""
 
     peer: Address
     offer: Offer
@@ -75,7 +75,7 @@ class PairwiseAveraging(Rounds):
         return {"own": self.own, "estimate": self.value}
 
     def save(self) -> bytes:
-        """Keep both values: what leaves with a node is missing from the sum."""
+        """Serialize both values; losing them would change the global sum."""
         return msgpack.encode((self.own, self.value))
 
     def restore(self, saved: bytes) -> None:
@@ -97,7 +97,7 @@ class PairwiseAveraging(Rounds):
             self._on_settle(sender, message)
 
     def on_round(self) -> None:
-        """Send an offer, first repeating any that was not settled."""
+        """Send a new offer, or resend the one that is still unanswered."""
         pending = self.pending
         if pending is None or pending.resends >= self.config.resends:
             peer = self._partner()

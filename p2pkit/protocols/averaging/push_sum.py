@@ -1,7 +1,7 @@
 """Push-sum: halve the sum and weight, keep one half, send the other to a random peer.
 
-What it shows: values and weights travel alike, so their quotient tends to the mean at
-every node, and no exchange has to be answered. What is lost takes its weight along.
+What it shows: values and weights travel together, so their ratio converges to the mean
+at every node, and no reply is needed. A lost message loses both its sum and its weight.
 Source: Kempe, Dobra, Gehrke, "Gossip-based computation of aggregate information",
 FOCS 2003, section 2. Read next: the ``anti_entropy`` package.
 """
@@ -47,7 +47,7 @@ class PushSum(Rounds):
         return {"own": self.own, "sum": self.sum, "weight": self.weight}
 
     def save(self) -> bytes:
-        """Keep all three: what leaves with a node is missing elsewhere."""
+        """Serialize all three values; losing them would change the global totals."""
         return msgpack.encode((self.own, self.sum, self.weight))
 
     def restore(self, saved: bytes) -> None:
@@ -56,14 +56,14 @@ class PushSum(Rounds):
         self.own, self.sum, self.weight = kept
 
     def receive(self, sender: Address, message: Share) -> None:
-        """Add a peer's half to what we hold."""
+        """Add a peer's share to this node's sum and weight."""
         check_number(message.sum)
         check_number(message.weight)
         self.sum += message.sum
         self.weight += message.weight
 
     def on_round(self) -> None:
-        """Send one half away."""
+        """Send half of the sum and weight to a random peer."""
         if self.view:
             self.sum, self.weight = self.sum / 2, self.weight / 2
             self.ctx.send(self.pick(), Share(self.sum, self.weight))

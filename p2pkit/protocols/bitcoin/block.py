@@ -1,7 +1,7 @@
-"""A block: transactions under a header of 80 bytes that names the block before it.
+"""A block: transactions under an 80-byte header that references the previous block.
 
 What it shows: the header's hash covers its parent's hash and the Merkle root. Change
-one payment, and this block and all later ones have other hashes.
+one payment, and this block and all later ones get different hashes.
 Source: Nakamoto 2008, section 3; BIP 141 for the commitment to witnesses.
 Read next: ``work.py``.
 
@@ -44,8 +44,8 @@ class Header(Message, frozen=True, dict=True, cache_hash=True):
     parent: bytes
     merkle_root: bytes
     time: int  # seconds since 1970, as its miner claims
-    bits: int  # how small its hash has to be
-    nonce: int = 0  # what the miner varies until it is
+    bits: int  # the target for its hash, in compact form
+    nonce: int = 0  # varied by the miner until the hash meets the target
 
     @cached_property
     def hash(self) -> bytes:
@@ -87,7 +87,7 @@ def merkle_root(transactions: Sequence[Transaction]) -> bytes:
 
 
 def commitment(payments: Sequence[Transaction], nonce: bytes) -> bytes:
-    """Return the lock by which a coinbase vouches for the witnesses of its block."""
+    """Return the coinbase output script that commits to the block's witnesses."""
     root = merkle.root([NO_HASH, *(sha256d(tx.pack()) for tx in payments)])
     return COMMITMENT + sha256d(root + nonce)
 
@@ -105,4 +105,4 @@ def genesis(time: int, bits: int, nonce: int) -> Block:
 
 
 GENESIS = genesis(time=1296688602, bits=0x207FFFFF, nonce=2)
-"""That of regtest, the network for tests, whose coins are worth nothing."""
+"""The genesis block of regtest, the test network whose coins have no value."""

@@ -23,15 +23,15 @@ MAX_AHEAD_S = 2 * 3600
 """How far a block's time may be ahead of our clock."""
 
 Change = tuple[list[Block], list[Block]]
-"""The blocks that have left the best chain, and those that joined it; oldest first."""
+"""The blocks disconnected from and connected to the best chain, oldest first."""
 
 
 class Chain:
     def __init__(self, config: BitcoinConfig) -> None:
         self.config, self.coins = config, Coins(config)
         self.entries, self.blocks = {ROOT.hash: ROOT}, {ROOT.hash: GENESIS}
-        self.best, self.tip = [ROOT], ROOT  # the best chain by height, and its end
-        self.stale: dict[bytes, Entry] = {}  # all entries beside it
+        self.best, self.tip = [ROOT], ROOT  # the best chain by height, and its tip
+        self.stale: dict[bytes, Entry] = {}  # entries not on the best chain
 
     def add(self, block: Block, now: float) -> Change:
         """Validate and add a block whose parent we have; raise if it breaks a rule."""
@@ -43,19 +43,19 @@ class Chain:
         self.blocks[entry.hash] = block
         if parent is self.tip:
             return [], [self._connect(entry)]
-        if entry.work > self.tip.work:  # in a tie, what we saw first stays
+        if entry.work > self.tip.work:  # in a tie, the first seen wins
             return self._reorganize(entry)
         return [], []
 
     def _reorganize(self, tip: Entry) -> Change:
-        """Go back to where a branch left our chain, and forward along it."""
+        """Disconnect blocks back to the fork point, then connect the new branch."""
         branch = [*takewhile(lambda one: one.hash in self.stale, tip.lineage())][::-1]
         fork = branch[0].height
         old = self.best[fork:]
         self._rewind(fork)
         try:
             joined = [self._connect(entry) for entry in branch]
-        except RemoteProtocolError:  # only now could its payments be checked
+        except RemoteProtocolError:  # payments are checked only on connecting
             self._rewind(fork)
             for entry in old:
                 self._connect(entry)
@@ -87,7 +87,7 @@ class Chain:
                 del self.entries[one.hash], self.blocks[one.hash], self.stale[one.hash]
 
     def locator(self) -> tuple[bytes, ...]:
-        """Sketch our chain for a peer: the last ten blocks, then in doubling steps."""
+        """Return a block locator: the last ten hashes, then in doubling steps."""
         hashes, height = list[bytes](), self.tip.height
         while height > 0:
             hashes.append(self.best[height].hash)
@@ -95,13 +95,13 @@ class Chain:
         return (*hashes, ROOT.hash)
 
     def after(self, locator: Iterable[bytes], most: int) -> list[Entry]:
-        """Return what follows the last block that a peer's chain shares with ours."""
+        """Return up to `most` entries after the last block shared with a locator."""
         shared = (x for x in locator if x in self.entries and x not in self.stale)
         first = self.entries[next(shared, ROOT.hash)].height + 1
         return self.best[first : first + most]
 
     def confirmations(self, txid: bytes) -> int:
-        """Count the block that holds a transaction, and those on top of it."""
+        """Return a transaction's confirmations: its block plus those on top of it."""
         for depth, entry in enumerate(reversed(self.best), 1):
             if any(tx.txid == txid for tx in self.blocks[entry.hash].transactions):
                 return depth

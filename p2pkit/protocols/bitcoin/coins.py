@@ -1,7 +1,8 @@
-"""Unspent outputs: all that a node needs of the past to judge the next payment.
+"""The UTXO set: the unspent outputs, which suffice to validate the next payment.
 
-What it shows: a block takes coins out of a set and puts new ones in. A double spend
-asks for one that is gone. What was taken out is kept, so a block can be undone.
+What it shows: a block removes coins from a set and adds new ones. A double spend refers
+to a removed coin. Removed coins are kept as undo data, so a block can be undone.
+
 Source: Nakamoto 2008, sections 5 and 6; Bitcoin Core's UTXO set and undo data.
 Read next: ``tree.py``.
 """
@@ -38,10 +39,10 @@ class Coins:
     def __init__(self, config: BitcoinConfig) -> None:
         self.config = config
         self.unspent: dict[Outpoint, Coin] = {}
-        self.undo: dict[int, dict[Outpoint, Coin]] = {}  # what each height has spent
+        self.undo: dict[int, dict[Outpoint, Coin]] = {}  # coins spent, by height
 
     def connect(self, block: Block, height: int) -> None:
-        """Apply a block whole; or raise, and leave all as it was."""
+        """Apply a block atomically; if it is invalid, raise and change nothing."""
         coinbase, *payments = block.transactions
         made = dict(coins_of(coinbase, height))
         spent: dict[Outpoint, Coin] = {}
@@ -62,14 +63,14 @@ class Coins:
             self.undo[height] = spent
 
     def disconnect(self, block: Block, height: int) -> None:
-        """Take the last block back, as if its payments had never been made."""
+        """Undo the last block, restoring the coins that it spent."""
         self.unspent |= self.undo.pop(height, {})
         for tx in block.transactions:
             for outpoint, _ in coins_of(tx, height):
                 del self.unspent[outpoint]
 
     def fee(self, tx: Transaction, coins: Sequence[Coin], height: int) -> int:
-        """Check that a payment may spend its coins; return what it leaves over."""
+        """Check that a payment may spend its coins, and return its fee."""
         fee = sum(coin.output.value for coin in coins) - tx.value
         require(fee >= 0, "bad-txns-in-belowout")
         for index, coin in enumerate(coins):
@@ -80,5 +81,5 @@ class Coins:
         return fee
 
     def is_mature(self, coin: Coin, height: int) -> bool:
-        """Rewards wait: unlike a payment, one that is undone cannot be mined again."""
+        """Return whether a coin is spendable; rewards wait, as a reorg voids them."""
         return not coin.is_reward or height - coin.height >= self.config.maturity

@@ -1,7 +1,7 @@
 """Compact blocks: send six bytes for each transaction that the peer has already.
 
-What it shows: most of a block has travelled before, as payments. What is left is small
-enough to be sent unasked, which takes one trip over a link instead of three.
+What it shows: peers already have most of a block's transactions. The rest is small
+enough to be sent unsolicited, which takes one trip over a link instead of three.
 Source: BIP 152. Switched on by ``compact=True``.
 Read next: ``joining.py``.
 """
@@ -25,13 +25,13 @@ if TYPE_CHECKING:
     from p2pkit.protocols.bitcoin.node import Bitcoin
 
 MAX_EAGER = 3
-"""Peers that may send us blocks unasked."""
+"""Maximum peers in high-bandwidth mode, which may send us unsolicited blocks."""
 
 Slots = list[Transaction | None]
 
 
 def short_ids(header: Header, nonce: int, peer: Peer) -> Callable[[Transaction], bytes]:
-    """Return what names transactions; keyed by the block, so nobody plans a clash."""
+    """Return the short id function, keyed by the block to prevent forced collisions."""
     key = sha256(header.pack() + uint(nonce, 8)).digest()[:16]
     return lambda tx: siphash(key, sha256d(tx.pack()) if peer.witness else tx.txid)[:6]
 
@@ -77,7 +77,7 @@ class Compact:
         source = self.download.asked.get(header.hash)
         can_build = header.parent in have and peer not in self._partial
         if can_build and header.hash not in have and source in (None, peer):
-            extend(have[header.parent], header, self.node.config)  # is there work?
+            extend(have[header.parent], header, self.node.config)  # check the work
             if source is None:
                 self.download.expect(peer, header.hash)
             self._complete(peer, header, self._from_mempool(peer, message))
@@ -103,7 +103,7 @@ class Compact:
             self.ctx.send(peer.stream, m.GetBlockTxn(header.hash, gaps))
         elif merkle_root(txs) == header.merkle_root:
             self.download.on_block(peer, Block(header, txs))
-        else:  # two transactions have one short id, which is nobody's fault
+        else:  # a short id collision, which is not the peer's fault
             self._ask_whole(peer, header)
 
     def _ask_whole(self, peer: Peer, header: Header) -> None:

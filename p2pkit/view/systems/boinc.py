@@ -1,4 +1,4 @@
-"""Pictures of a batch: who computed what, units by state, wrong results, credit.
+"""Plots of a BOINC batch: tasks by host, work units by state, wrong results, credit.
 
 Each takes a `volunteers.Report` and returns matplotlib's axes: `ax`, or new ones.
 """
@@ -28,13 +28,13 @@ BARS = {
     "failed or undecided": (ORANGE, "..", ("failed", "returned")),
     "never returned": (GRAY, "", ("running", "late", "lost")),
 }
-"""By label: color, hatching, and the states of tasks that are drawn so."""
+"""For each legend label: its color, its hatching, and the task states it covers."""
 
 MOST_ROWS = 40
 
 
 def tasks(report: Any, ax: Axes | None = None) -> Axes:
-    """Draw a row for each host, and a bar for each task; of a crowd, a sample."""
+    """Draw a row per host and a bar per task; sample the hosts if there are many."""
     hosts = sorted((_kind(report, one.name), one.name) for one in report.hosts)
     hosts = hosts[:: ceil(len(hosts) / MOST_ROWS) or 1]
     rows = {name: row for row, (_, name) in enumerate(hosts)}
@@ -56,7 +56,7 @@ def tasks(report: Any, ax: Axes | None = None) -> Axes:
 
 
 def states(report: Any, ax: Axes | None = None) -> Axes:
-    """Draw how many units are unsent, out, half confirmed and done, over time."""
+    """Plot the work units that are unsent, sent, awaiting a quorum and done."""
     ax, units = ax or axes(), report.units
     times_s = np.linspace(report.began_s, report.ended_s, 400)
     # When each unit reached a stage; one that has ended is past all of them.
@@ -82,7 +82,7 @@ def states(report: Any, ax: Axes | None = None) -> Axes:
 
 
 def slipped(report: Any, truth: Iterable[Any], ax: Axes | None = None) -> Axes:
-    """Draw a mark for each unit: right, right in spite of a lie, or wrong."""
+    """Draw a marker per work unit: correct, correct despite a bad result, or wrong."""
     wrong, size = set(report.wrong(truth)), len(report.units)
     failed = {unit.index for unit in report.units if unit.state != "accepted"}
     caught = {one.index for one in report.units if one.having("invalid")}
@@ -130,7 +130,7 @@ def _kind(report: Any, host: int) -> str:
 
 
 def _time_axis(ax: Axes, report: Any) -> float:
-    """Name the axis, and return the seconds of its unit."""
+    """Label the time axis, and return the length of its unit in seconds."""
     is_long = report.ended_s - report.began_s > 7200
     ax.set_xlabel("hours" if is_long else "seconds")
     return 3600 if is_long else 1

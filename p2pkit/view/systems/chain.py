@@ -25,9 +25,9 @@ if TYPE_CHECKING:
 def block_tree(
     trace: Iterable[Record], heights: int = 20, ax: Axes | None = None
 ) -> Axes:
-    """Draw the last `heights` of the tree; what is in no node's chain is pale.
+    """Draw the last `heights` levels of the block tree; stale blocks are pale.
 
-    Above a block stands who had it first, below a tip how many nodes are there.
+    Each block is labeled with the first node to have it, each tip with its node count.
     """
     tree, is_new, ax = _tree(trace), ax is None, axes_or_new(ax)
     top, tips = max(x.height for x in tree.blocks.values()), Counter(tree.tips.values())

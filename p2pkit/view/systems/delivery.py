@@ -1,4 +1,4 @@
-"""Pictures of delivery: buffers and stalls of a live show, and how a patch spreads."""
+"""Plots of content delivery: live-stream buffers and stalls, and patch rollout."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ MOST_NAMES = 25
 def buffers(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
     """Draw each viewer's buffer over time, a row each, and its stalls.
 
-    A tooth rises when a segment is complete, and runs down as it is played. A cross
+    The level rises when a segment is complete, and falls during playback. A cross
     marks the start of each stall, which may be too short for its hatched bar to show.
     """
     rows: dict[str, list[tuple[float, Buffered | Stalled]]] = {}
@@ -63,7 +63,7 @@ def _level_s(event: Buffered | Stalled) -> float:
 
 
 def patched(times_s: Mapping[str, Sequence[float]], ax: Axes | None = None) -> Axes:
-    """Draw the share of machines that have a patch, from when each got it, by way."""
+    """Plot the share of machines patched over time, one curve per delivery method."""
     ax = ax or axes()
     for (way, times), (color, _, dashes) in zip(times_s.items(), cycle(LINES)):
         came_s = [0.0, *sorted(filter(isfinite, times))]

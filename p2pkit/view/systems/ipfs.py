@@ -22,7 +22,7 @@ KEPT, NEW, INK = "#e8eef4", "#f0a848", "#31688e"
 def dag(
     root: Cid, blocks: Blocks, before: Cid | None = None, ax: Axes | None = None
 ) -> Axes:
-    """Draw a DAG with its root at the left; a block that is linked twice stands once.
+    """Draw a DAG with its root at the left; a shared block is drawn only once.
 
     A box shows the end of a block's CID and what the block is. Given the root of an
     earlier version as `before`, blocks that it does not have are orange and bold.

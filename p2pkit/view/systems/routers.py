@@ -1,4 +1,4 @@
-"""The matrix of who reaches whom through routers."""
+"""The connectivity matrix of nodes behind different kinds of NAT."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ COLORS = {
     "relayed": ("#a85a00", "white"),
     "none": ("#222222", "white"),
 }
-"""Of a cell and of its word; they differ in gray print too."""
+"""Background and text color of a cell; distinguishable in grayscale too."""
 
 
 def reach(paths: Mapping[tuple[str, str], str], ax: Axes | None = None) -> Axes:

@@ -1,4 +1,4 @@
-"""Pictures of stores: where fragments lie, how many are left, how versions branch.
+"""Plots of storage systems: fragment placement, redundancy and version history.
 
 Each returns matplotlib's axes, those given as `ax` or new ones.
 """
@@ -24,7 +24,7 @@ PARITY, LOST = "#f2c078", "#cc3311"
 CENTERED: dict[str, Any] = {"ha": "center", "va": "center"}
 MAX_ROWS = 40
 MAX_LETTERS = 24
-"""Of a value in a box."""
+"""Maximum characters of a value shown in a box."""
 
 
 def fragments(cluster: Any, ax: Axes | None = None) -> Axes:
@@ -68,10 +68,10 @@ def redundancy(counts: Sequence[Sequence[int]], k: int, ax: Axes | None = None) 
 
 
 def siblings(cluster: Any, key: bytes | str, ax: Axes | None = None) -> Axes:
-    """Draw what gets of a `Dynamo` key have returned, ordered by their vector clocks.
+    """Draw the results of gets of a `Dynamo` key, ordered by their vector clocks.
 
-    An arrow leads to a state that knows all writes of the one before. States with
-    siblings are orange. A clock names the replica that counted, and its count.
+    An arrow leads to a state whose clock includes all writes of the previous one.
+    States with siblings are orange. A clock lists each replica and its counter.
     """
     gets = (one for one in cluster.history if (one.verb, one.outcome) == ("get", "ok"))
     seen = dict.fromkeys(one.result for one in gets if one.args == (key,))
