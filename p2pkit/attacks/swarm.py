@@ -22,7 +22,7 @@ class Polluter(BitTorrent):
     is_attacker = True
 
     def attack(self, magnet: str) -> Operation[None]:
-        """Enter a swarm; ends when the torrent is known and the attack has begun."""
+        """Join a swarm; completes once the metadata is known and the attack runs."""
         begun: Operation[None] = Operation("attack", began_s=self.ctx.now())
 
         def begin(learned: Operation[Metainfo]) -> None:
@@ -62,7 +62,7 @@ class RequestFlooder(BitTorrent):
         self.fetch(magnet)
 
     def receive(self, stream: Address, message: Any) -> None:
-        """Answer a block with requests, of many lengths: equal ones count once."""
+        """Answer a block with requests of many lengths, as duplicates are merged."""
         if not isinstance(message, m.Piece):
             super().receive(stream, message)
             return

@@ -2,7 +2,7 @@
 
 Rebinding a variable does not free a cluster that ``Out``, a traceback or a live view
 still refers to. So after each cell a cluster is closed if the cell that created it has
-run again and none of the user's variables leads to it.
+run again and none of the user's variables refers to it.
 """
 
 from __future__ import annotations
@@ -69,8 +69,8 @@ class Notebook:
         left, shell = {id(one): one for one in clusters}, self._shell
         if not left:
             return []
-        # The shell leads to everything, its output streams to every thread that has
-        # written, and a cluster to many objects.
+        # Stop the search at these: the shell reaches every object, its output streams
+        # every thread that has written, and a cluster many objects.
         ends = [shell, getattr(shell, "kernel", None), shell.user_ns, *self._cells]
         ends += sys.stdout, sys.stderr
         seen = {id(one) for one in (*ends, shell.user_ns.get("_oh"))}
@@ -115,7 +115,7 @@ _notebooks: dict[Any, Notebook] = {}
 
 
 def track(cluster: Closable) -> None:
-    """Note that the running cell has created a cluster, if this is IPython."""
+    """Record that the running cell has created a cluster, if this is IPython."""
     ipython = sys.modules.get("IPython")  # a shell has imported it already
     shell = ipython.get_ipython() if ipython is not None else None
     if shell is not None and threading.current_thread() is threading.main_thread():

@@ -41,11 +41,11 @@ MAX_OUTCOMES = 100
 
 
 class Outcome(NamedTuple):
-    """How an action or one operation of the workload ended."""
+    """The result of an action or of one workload operation."""
 
     name: str  # of the action, or ``workload``
     ok: bool
-    text: str  # the script's sentence, or the error
+    text: str  # the script's message, or the error
     began_s: float
     ended_s: float
     path: Record | None = None  # its lookup or broadcast, for `LiveView.play`
@@ -138,7 +138,7 @@ class Director:
 
     @recorded
     def act(self, action: str, node: int | str = 0, /, **values: Any) -> str:
-        """Run an action at a node and return its sentence; raise if it fails."""
+        """Run an action at a node and return its message; raise if it fails."""
         return self._wait(self.begin(action, node, values), action)
 
     @recorded
@@ -234,7 +234,7 @@ class Director:
 
 
 def _round(workload: Callable[[Stage], Script], stage: Stage) -> Script:
-    """Run one operation; an error in choosing its nodes is its failure too."""
+    """Run one operation; an error in choosing its nodes also counts as a failure."""
     return (yield from workload(stage))
 
 
@@ -253,7 +253,7 @@ _DIRECTORS: WeakKeyDictionary[Cluster, Director] = WeakKeyDictionary()
 
 
 def director(cluster: Cluster) -> Director:
-    """Return the director of a cluster; it starts no workload until told to.
+    """Return the director of a cluster; its workload begins only on `start`.
 
     Examples
     --------

@@ -1,8 +1,8 @@
-"""How a cluster comes together: joining in waves, and repair until it holds.
+"""Cluster formation: nodes join in waves, then run maintenance until convergence.
 
-The first node is alone. Then as many join at once as are already in, each through a
-few of those: ten waves make a thousand nodes. Where a topology is given all join at
-once, each through those it is linked to.
+The first node starts alone. Each wave doubles the cluster, and each new node bootstraps
+through a few members: ten waves make a thousand nodes. With a given topology, all nodes
+join at once, each through its neighbors in that topology.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from tqdm import tqdm
 
 NAMED = 5
-"""Nodes or links that a sentence names before it counts the rest."""
+"""Maximum nodes or links that a message lists; the rest are only counted."""
 
 
 def join(
@@ -30,11 +30,11 @@ def join(
     timeout_s: float,
     bar: tqdm[NoReturn] | Hidden,
 ) -> list[str]:
-    """Let nodes join in doubling waves; return a sentence for each that failed.
+    """Join nodes in doubling waves; return an error message for each that failed.
 
-    `run`: where they are seated already. `newcomers`: who joins. `outside`: peers that
-    are not ours; the first node joins through them, if any. `timeout_s`: how long all
-    of it may take. `bar`: is told how many have joined.
+    `newcomers` must already be registered in `run`. `outside` lists external peers,
+    through which the first node joins, if any. `timeout_s` limits the whole process,
+    and `bar` is the progress bar.
     """
     for one in newcomers:
         one.crash = None
@@ -58,7 +58,7 @@ def join(
 def _join_at_once(
     run: Run, known: dict[Seat, list[Address]], deadline_s: float
 ) -> dict[str, str]:
-    """Let nodes join through those they know; return why some did not, by name."""
+    """Join nodes concurrently through their contacts; return the errors by name."""
     orders: dict[int, list[tuple[str, list[Address]]]] = {}
     for one, via in known.items():
         orders.setdefault(one.host, []).append((one.name, via))
@@ -73,9 +73,9 @@ def _join_at_once(
 def _follow(
     run: Run, left: list[Seat], failed: dict[str, str], deadline_s: float
 ) -> None:
-    """Let in who found nobody that was in, for all began at once.
+    """Retry the nodes that found no joined peer because all started at once.
 
-    One of each part begins alone, and those that it is linked to follow.
+    One node per component starts alone, and its neighbors then join through it.
     """
     left = [one for one in left if one.state == "alive"]
     while left and run.carrier.now() < deadline_s:
@@ -86,7 +86,7 @@ def _follow(
         wave = {one: via for one, via in known.items() if via}
         if not wave:
             wave = {left[0]: []}
-            run.restart(left[0], keep_state=False)  # it would try the same ones again
+            run.restart(left[0], keep_state=False)  # or it would retry the same peers
         for one in wave:
             failed.pop(one.name, None)
         failed |= _join_at_once(run, wave, deadline_s)
@@ -107,13 +107,11 @@ def _known(run: Run, newcomer: Seat, inside: Sequence[int]) -> list[Address]:
 def settle(
     run: Run, k: int, timeout_s: float, bar: tqdm[NoReturn] | Hidden, id_bits: int = 0
 ) -> None:
-    """Let nodes repair until the overlay has converged.
+    """Run maintenance until the overlay has converged.
 
-    Each round asks the nodes that lack something to `maintain()`. If that did not help,
-    the next one asks all, for a node may be unknown to those who ought to know it.
-
-    Raises `ClusterError` if it has not converged in time; the sentences say what is
-    missing.
+    Each round calls `maintain()` on the nodes with incomplete state. If that did not
+    help, the next round calls it on all, since a node may be unknown to the peers that
+    should know it. Raises `ClusterError` on timeout, with a list of what is missing.
     """
     deadline_s = run.carrier.now() + timeout_s
     parts = list(topologies.parts(dict(enumerate(run.linked or ()))))
@@ -137,19 +135,19 @@ def settle(
                 _repair(run, seats, left_s)
                 continue
         except RequestTimeout:
-            pass  # said below, with what is missing
+            pass  # reported below, with what is missing
         sentences = list(lacking.values())
         raise ClusterError(_not_converged(sentences, len(alive), timeout_s, k))
-    bar.total = bar.n  # a bar that is not full would stay in the cell
+    bar.total = bar.n  # an unfinished bar would stay in the cell's output
     _raise_crash(run, alive_once, "as the overlay converged")
 
 
 def _lacking(
     run: Run, parts: Sequence[Set[int]], k: int, id_bits: int
 ) -> dict[str, str]:
-    """Return what nodes lack until the overlay has converged.
+    """Return, by node name, what is still missing for convergence.
 
-    Attackers are not to converge, nor parts that a given topology does not link.
+    Attackers are excluded, and each component of a given topology is checked alone.
     """
     seen = run.snapshot(details=False)
     if len(parts) < 2:
@@ -163,9 +161,9 @@ def _lacking(
 
 
 def deviation(run: Run) -> str:
-    """Say where the overlay is not the topology that was given; empty if it is that.
+    """Describe how the overlay differs from the given topology; empty if it matches.
 
-    Links of nodes that are not alive are not expected.
+    Only links between running nodes are expected.
     """
     nodes = run.snapshot(details=False).nodes
     alive = {one.address: place for place, one in enumerate(nodes) if one.is_alive}
@@ -199,14 +197,14 @@ def deviation(run: Run) -> str:
 
 
 def _links(run: Run, pairs: Sequence[tuple[int, int]]) -> str:
-    """Name some links, and count the rest."""
+    """List the first few links, and count the rest."""
     names = [f"{run.seats[a].name}-{run.seats[b].name}" for a, b in pairs[:NAMED]]
     more = f" and {len(pairs) - NAMED} more" if len(pairs) > NAMED else ""
     return ", ".join(names) + more
 
 
 def _repair(run: Run, seats: Sequence[Seat], timeout_s: float) -> None:
-    """Let nodes look around; those that never got in try that again."""
+    """Run maintenance on nodes, and retry the join of those that failed it."""
     outsiders = [one for one in seats if not one.joined]
     if outsiders and any(one.joined for one in run.seats):
         join(run, outsiders, (), timeout_s, progress("none", "joining", 0))
@@ -218,8 +216,8 @@ def _not_converged(sentences: list[str], total: int, timeout_s: float, k: int) -
     more = f"; and {len(sentences) - NAMED} more" if len(sentences) > NAMED else ""
     cure = "Allow more time, or look at faults that hold now"
     if k == 1:
-        # A walk with one candidate ends where nobody names a nearer one, and whoever
-        # is in nobody's only place is never named.
+        # A lookup with one candidate stops when no closer node is returned, and a node
+        # that is in no bucket's single slot is never returned.
         cure = (
             "With k = 1 some nodes are never named to those who lack them: use k = 2 "
             "or more, or go on without wait_ready"

@@ -24,15 +24,15 @@ MAX_LITERAL = 20_000
 
 
 class _Unwritable(ClusterError):
-    """A value has no literal."""
+    """A value cannot be written as a Python literal."""
 
 
 def as_python(cluster: Cluster, since: int, since_s: float) -> str:
     """Return a cell that repeats a run up to now.
 
     The cell makes a new cluster with the same seed. If the earlier part of the run
-    cannot be written as source, the cell says so and continues a ``cluster`` that is at
-    entry `since` of the journal and at the time `since_s`.
+    cannot be written as source, the cell notes that in a comment and continues a
+    ``cluster`` that is at entry `since` of the journal and at the time `since_s`.
 
     Raises
     ------
@@ -201,7 +201,7 @@ def _quoted(text: str) -> str:
 
 
 def _looped(lines: list[str]) -> Iterator[str]:
-    """Yield the lines, with a loop for one that repeats."""
+    """Yield the lines, replacing repeats with a loop."""
     for line, same in itertools.groupby(lines):
         count = len(list(same))
         if count > 2 and "\n" not in line:

@@ -24,7 +24,7 @@ class Flying(NamedTuple):
 
     @property
     def stream(self) -> StreamEnd | None:
-        """The end of the stream that it arrives at; None for a datagram."""
+        """The receiving end of its stream; None for a datagram."""
         to = self.entry[2]
         return to if isinstance(to, StreamEnd) else None
 
@@ -34,7 +34,7 @@ class Flying(NamedTuple):
         if isinstance(self.data, Written):
             return self.data.payload
         end = self.stream
-        if end is not None and end.framing is end.node.framing:  # it has no state
+        if end is not None and end.framing is end.node.framing:  # a stateless framing
             with suppress(P2PError):  # then shown as bytes that do not decode
                 return bytes([*end.framing.split(bytearray(self.data)), self.data][0])
         return self.data
@@ -56,7 +56,7 @@ def in_flight(run: Run) -> list[Flying]:
 
 
 def wait_for_send(run: Run, limit_s: float) -> None:
-    """Let time pass until a message is in flight, or for `limit_s` seconds."""
+    """Advance time until a message is in flight, for at most `limit_s` seconds."""
     simulation = _simulation(run)
     scheduler = simulation.scheduler
     with run.carrier.turns:
@@ -67,7 +67,7 @@ def wait_for_send(run: Run, limit_s: float) -> None:
 
 
 def drop(run: Run, source: str, target: str, skip: int) -> None:
-    """Lose a message in flight, see `Cluster.drop`."""
+    """Drop a message in flight, see `Cluster.drop`."""
     with run.carrier.turns:
         flying = [one for one in in_flight(run) if one[:2] == (source, target)]
         if not 0 <= skip < len(flying):

@@ -1,8 +1,8 @@
-"""The newsroom: makes frames of what hosts tell, and hands them to every feed.
+"""The frame builder: turns the hosts' updates into frames, and feeds them to readers.
 
-It holds the scene while somebody watches, and the faults that hold, always. News come
-from a control thread or from virtual time, states and faults from whoever changes
-them, and feeds are read by anybody: so it has one lock.
+It keeps the scene while the cluster is watched, and the active faults always. Updates
+come from a control thread or from virtual time, states and faults from any thread that
+changes them, and any thread may read a feed, so one lock guards everything.
 """
 
 from __future__ import annotations
@@ -39,15 +39,15 @@ if TYPE_CHECKING:
 
 
 MAX_MARKS = 4_000
-"""Marks that wait for the next frame; of messages beyond it the number is kept."""
+"""Maximum marks buffered for the next frame; further messages are only counted."""
 
 
 class Newsroom:
-    """Folds news into a scene, and cuts frames of what changed.
+    """Merges host updates into a scene, and emits frames of what changed.
 
-    `now`: tells the seconds since the run began. `feeds`: those that are open.
-    `windows`: those that record messages. `names`: which node is meant by an id or an
-    address. `scene`: everything as of the last cut. `meters`: those of an attack.
+    `now` returns the seconds since the run began. `feeds` and `windows` are the open
+    feeds and message windows. `names` maps ids and addresses to node names. `scene` is
+    the state as of the last frame, and `meters` holds the attack meters.
     """
 
     def __init__(self, now: Callable[[], float]) -> None:
@@ -73,7 +73,7 @@ class Newsroom:
                 self.meters.is_on = True
 
     def measure(self, verb: str, call: Future[Any]) -> None:
-        """Let the meters count an honest node's call when it ends, if it is theirs."""
+        """Count an honest node's call when it ends, if the meters track that method."""
 
         def ended(_: object) -> None:
             with self._lock:
@@ -90,18 +90,18 @@ class Newsroom:
             self.cut()
 
     def read_meters(self) -> tuple[Meter, ...]:
-        """Return the meters as they are now, watched or not."""
+        """Return the current meters, even if the cluster is not being watched."""
         with self._lock:
             return self.meters.read()
 
     def on_state(self, name: str, state: str) -> None:
-        """Hear that a node is alive, paused or dead now; it is told at once."""
+        """Record that a node is now alive, paused or dead, and emit a frame at once."""
         with self._lock:
             if self._stage.set_state(name, state):
                 self.cut()
 
     def begin(self, key: object, text: str) -> None:
-        """Note something that holds from now on; `key` names it until it ends."""
+        """Start a note on an ongoing condition; `key` identifies it until it ends."""
         with self._lock:
             self._end(key)
             self._holding[key] = note = self._note(key, text)
@@ -127,7 +127,7 @@ class Newsroom:
         if [len(one) for one in names] == [1, 1]:
             how = "cut" if latency_s is None else f"slowed to {1000 * latency_s:g} ms"
             text = f"link {names[0][0]} to {names[1][0]} {how}"
-        # Time and text identify a note, and virtual time may stand still.
+        # Time and text identify a note, and virtual time may not have advanced.
         now_s, unique, count = self._now(), text, 1
         while groups and any(
             (one.at_s, one.text) == (now_s, unique) for one in self._holding.values()
@@ -137,24 +137,24 @@ class Newsroom:
         return Note(now_s, unique, None, names, latency_s)
 
     def holds(self, key: object) -> bool:
-        """Tell whether what a key names has not ended."""
+        """Return whether the condition with this key is still active."""
         return key in self._holding
 
     def end_all(self, kind: type) -> None:
-        """Note that everything with a key of this type holds no more."""
+        """End all active conditions whose key has this type."""
         with self._lock:
             for key in [one for one in self._holding if isinstance(one, kind)]:
                 self._end(key)
             self.cut()
 
     def end(self, key: object) -> None:
-        """Note that something holds no more; nothing happens if it did not."""
+        """End a condition; does nothing if it is not active."""
         with self._lock:
             self._end(key)
             self.cut()
 
     def hear(self, news: News) -> None:
-        """Take in what a host tells."""
+        """Apply an update from a host."""
         with self._lock:
             self._stage.hear(news)
             self._let_go += news.let_go
@@ -164,7 +164,7 @@ class Newsroom:
                 window.hear(news.sightings)
 
     def saw(self, record: Record) -> None:
-        """Take in an event: the steps of an operation, or who told what to whom."""
+        """Add marks for an event: an operation's steps, or a hop of a broadcast."""
         with self._lock:
             if isinstance(record.event, Finished):
                 self._mark_steps(record.node, record.event)
@@ -180,7 +180,7 @@ class Newsroom:
                 self._notes.append(note)
 
     def cut(self) -> None:
-        """Make a frame of what changed, if anything did, and hand it on."""
+        """If anything changed, build a frame and push it to all feeds."""
         with self._lock:
             if not self._is_watched:
                 self._notes.clear()
@@ -193,7 +193,7 @@ class Newsroom:
                     feed.push(frame)
 
     def open(self, marks_hz: float, on_close: Callable[[Feed], None]) -> Feed:
-        """Return a feed that begins with the scene as it is."""
+        """Return a new feed whose first frame is the current scene."""
         with self._lock:
             self.cut()
             self.scene.at_s = self._now()
@@ -202,7 +202,7 @@ class Newsroom:
             return feed
 
     def begin_scene(self) -> None:
-        """Begin with what is known without the hosts; they tell next."""
+        """Start a scene from the local state; the hosts' updates follow."""
         with self._lock:
             self._is_watched, self.scene = True, Scene()
             self._stage.clear()
@@ -210,7 +210,7 @@ class Newsroom:
             self._notes = [*self._tree.notes.values(), *self._holding.values()]
 
     def end_scene(self) -> None:
-        """Let the scene go: nobody watches, so it would not be true for long."""
+        """Discard the scene, which would go stale without watchers."""
         with self._lock:
             self._is_watched, self.scene = False, Scene()
             self._stage.clear()
@@ -268,7 +268,7 @@ class Newsroom:
                 self._mark(Mark("step", source, target, event.verb, *flight))
 
     def _name_of(self, sender: Any) -> str | None:
-        """Return the name of who told something; an event may name it in any way."""
+        """Return the name of an event's sender, given as a contact, address or id."""
         if isinstance(sender, Contact):
             return self.names.of_contact(sender)
         if isinstance(sender, tuple):
@@ -280,24 +280,25 @@ class Newsroom:
         return sender if isinstance(sender, str) else None
 
 
-# The stage: nodes, foreign peers and edges as hosts tell of them, and what changed.
+# The overlay graph as the hosts report it: nodes, external peers, edges, and changes.
 
 MAX_FOREIGN = 1_000
-"""Peers that are none of ours; edges to further ones are not shown."""
+"""Maximum external peers shown; edges to further ones are omitted."""
 
 
 class Member:
-    """A node of ours."""
+    """A node of this cluster."""
 
     def __init__(self, name: str) -> None:
         self.name, self.id, self.is_attacker = name, 0, False
-        self.address: Address | None = None  # its host may tell before we know
+        # Its host may report before it is registered
+        self.address: Address | None = None
         self.state: Any = "dead"
         self.news: NodeNews | None = None
-        self.uses: dict[Link, int] = {}  # edges from it; two contacts may be one node
+        self.uses: dict[Link, int] = {}  # out-edge counts; two contacts may be one node
 
     def frame(self) -> NodeFrame | None:
-        """Return it as part of a frame; None before it has an address."""
+        """Return its entry in a frame; None until it has an address."""
         if self.address is None:
             return None
         quantities, role, news = {"degree": float(len(self.uses))}, "", self.news
@@ -316,14 +317,14 @@ class Member:
 
 
 class Foreign:
-    """A peer that is none of ours, and how many edges lead to it."""
+    """A peer outside the cluster, and the number of edges to it."""
 
     def __init__(self, contact: Contact) -> None:
         self.contact, self.uses = contact, 0
 
 
 class Members(dict[str, Member]):
-    """The nodes of ours by name, each made when first told of."""
+    """The cluster's nodes by name, each created on first access."""
 
     def __missing__(self, name: str) -> Member:
         member = self[name] = Member(name)
@@ -331,7 +332,7 @@ class Members(dict[str, Member]):
 
 
 class Stage:
-    """Who is there and who knows whom; remembers what changed since `changes`."""
+    """The overlay's nodes and edges, and what changed since the last `changes`."""
 
     def __init__(self, names: Names) -> None:
         self.names = names
@@ -339,20 +340,20 @@ class Stage:
         self._foreign: dict[str, Foreign] = {}
         self._changed: dict[str, None] = {}
         self._gone: dict[str, None] = {}
-        self._edges: dict[Link, bool] = {}  # those that came or went
+        self._edges: dict[Link, bool] = {}  # added (True) or removed (False)
         self._holdings: dict[str, Holding] = {}
 
     def enter(
         self, name: str, node_id: int, address: Address, is_attacker: bool = False
     ) -> None:
-        """Let a node of ours on; it is dead until its state is told."""
+        """Register a node; it counts as dead until its state is set."""
         self.names.add(name, node_id, address)
         member = self._members[name]
         member.id, member.address, member.is_attacker = node_id, address, is_attacker
         self._changed[name] = None
 
     def set_state(self, name: str, state: str) -> bool:
-        """Change a node's state; False if it is the same. A dead one knows nobody."""
+        """Set a node's state; return whether it changed. Death removes its edges."""
         member = self._members.get(name)
         if member is None or member.state == state:
             return False
@@ -363,7 +364,7 @@ class Stage:
         return True
 
     def hear(self, news: News) -> None:
-        """Take in what a host tells of its nodes and edges."""
+        """Apply a host's update of its nodes and edges."""
         for one in news.nodes:
             member = self._members[one.name]
             if one.is_fresh:
@@ -377,7 +378,7 @@ class Stage:
         self._holdings.update(news.holdings)
 
     def meet(self, address: Address) -> str:
-        """Return the name of who speaks from an address; a stranger is let on."""
+        """Return the name of the node at an address, adding it if it is external."""
         name = self.names.of_address(address)
         if name not in self._members:
             self._welcome(name, Contact(0, address))
@@ -397,7 +398,7 @@ class Stage:
         return parts
 
     def clear(self) -> None:
-        """Forget what hosts told, and begin again with all nodes as a change."""
+        """Discard the hosts' updates, and mark all nodes as changed."""
         for member in self._members.values():
             member.news, member.uses = None, {}
         self._foreign.clear()
@@ -447,7 +448,7 @@ class Stage:
                 self._send_off(edge[1])
 
     def _turn(self, edge: Link, *, is_there: bool) -> None:
-        """Note that an edge came or went; both since the last cut is neither."""
+        """Record an added or removed edge; the two cancel out within one frame."""
         if self._edges.get(edge, is_there) != is_there:
             del self._edges[edge]
         else:
@@ -455,7 +456,7 @@ class Stage:
         self._changed[edge[0]] = None
 
     def _welcome(self, name: str, contact: Contact) -> bool:
-        """Let a foreign peer on, instead of one that no edge leads to if need be."""
+        """Add an external peer, evicting one without edges if the table is full."""
         known = self._foreign.get(name)
         if known is not None:
             if contact.id and contact.id != known.contact.id:
@@ -480,12 +481,13 @@ class Stage:
 
 
 class Names:
-    """The nodes of one cluster by id and address; a peer of others is its address."""
+    """Maps ids and addresses to node names; an external peer's name is its address."""
 
     def __init__(self) -> None:
         self._by_id: dict[int, str] = {}
         self._by_address: dict[Address, str] = {}
-        self.node_at: Callable[[Address], Address] | None = None  # behind routers
+        # Resolves NAT addresses
+        self.node_at: Callable[[Address], Address] | None = None
         self._by_host: dict[str, str | None] = {}
 
     def add(self, name: str, node_id: int, address: Address) -> None:
@@ -499,10 +501,10 @@ class Names:
         return self._by_id.get(node_id)
 
     def of_address(self, address: Address) -> str:
-        """Return the name of the node that speaks from an address.
+        """Return the name of the node that sends from an address.
 
-        Who opens a stream speaks from a port of its own: where a host has one node
-        alone, it is that one.
+        An outgoing stream uses an ephemeral port, so an unknown port is attributed to
+        the host's node if the host has only one.
         """
         if self.node_at is not None:
             address = self.node_at(address)
@@ -510,37 +512,37 @@ class Names:
         return name or format_address(address)
 
     def of_contact(self, contact: Contact) -> str:
-        """Return the name of the node that a contact stands for.
+        """Return the name of the node that a contact refers to.
 
-        By id first: one address may speak for several ids, as in an attack.
+        The id takes precedence: one address may serve several ids, as in an attack.
         """
         name = self._by_id.get(contact.id) or self._by_address.get(contact.address)
         return name or format_address(contact.address)
 
 
-# Feeds: the frames of a running cluster, for one reader at its own speed.
+# Feeds: a queue of frames per reader, each consumed at the reader's own pace.
 
 MAX_FRAMES = 240
-"""Frames that wait for a reader; beyond it the older half becomes one frame."""
+"""Maximum frames queued for a reader; beyond it the older half is merged."""
 
 MAX_MARKS_FEED = 1_000
-"""Marks of one merged frame."""
+"""Maximum marks in a merged frame."""
 
 MERGE_ITEMS = 2_000
-"""A frame larger than this is left alone, so that merging stays cheap."""
+"""Maximum items for merging a new frame into the last one, to keep that cheap."""
 
 MARKS_HZ = 400.0
-"""Marks a second that a picture can show."""
+"""Marks per second that a view can display."""
 
 
 class Feed:
-    """What changes in a cluster, from a whole scene on; made by `Cluster.frames`.
+    """A cluster's full scene followed by its changes; created by `Cluster.frames`.
 
-    It is a context manager, and iterates over its frames until it, or the cluster, is
-    closed. A reader who is slow gets fewer, larger frames; no node waits for it.
+    It is a context manager, and iterates over frames until it or the cluster is closed.
+    A slow reader gets fewer, larger frames and never blocks a node.
 
-    `first`: the scene as it is. `marks_hz`: marks a second of the run at most; messages
-    beyond it are counted. `on_close`: called once with this feed.
+    `first` is the current scene. `marks_hz` limits the marks per second of the run;
+    further messages are only counted. `on_close` is called once with this feed.
     """
 
     def __init__(
@@ -549,10 +551,10 @@ class Feed:
         self.marks_hz, self._on_close = marks_hz, on_close
         self._frames: deque[Frame] = deque([first])
         self._tail_began_s = first.at_s
-        self._is_tail_whole = True  # the first frame stays as it is
+        self._is_tail_whole = True  # never merge into the first frame
         self._last_s, self._allowed = first.at_s, marks_hz * PACE_S
-        self._due_s = float("-inf")  # when the next take may begin
-        self._why = ""  # it is closed
+        self._due_s = float("-inf")  # earliest time of the next `take`
+        self._why = ""  # why it was closed; empty while open
         self._changed = threading.Condition()
 
     @property
@@ -562,12 +564,11 @@ class Feed:
     def take(self, timeout_s: float = 1.0) -> list[Frame]:
         """Return the frames since the last call, oldest first.
 
-        Waits until there is one, but no longer than the timeout. Calls in a row return
-        once a beat, see `cluster.beat`; what comes after a quiet spell, at once.
+        Waits up to `timeout_s` seconds for a frame, then returns an empty list.
+        Consecutive calls return at most once per `PACE_S`; a frame that follows an idle
+        period is returned immediately.
 
-        `timeout_s`: how long to wait at most, in seconds; the list is empty then.
-        Raises `ClusterError` if the feed, or its cluster, is closed and everything was
-        taken.
+        Raises `ClusterError` if the feed or its cluster is closed and no frame is left.
         """
         deadline_s = time.monotonic() + timeout_s
         with self._changed:
@@ -585,7 +586,7 @@ class Feed:
         return frames
 
     def push(self, frame: Frame) -> None:
-        """Add the next frame; called by the newsroom, and never waits."""
+        """Append a frame without blocking; called by the frame builder."""
         frame = self._thinned(frame)
         with self._changed:
             if self._why:
@@ -600,7 +601,7 @@ class Feed:
             self._changed.notify_all()
 
     def close(self, why: str = "") -> None:
-        """Take part no more; the last one to do so ends the watching."""
+        """Close the feed; when the last watcher leaves, the hosts stop reporting."""
         with self._changed:
             was_open = not self._why
             self._why = self._why or why or (
@@ -628,7 +629,7 @@ class Feed:
             self._changed.wait(left_s)
 
     def _fits_tail(self, frame: Frame) -> bool:
-        """Tell whether a frame may become one with the one that waits last."""
+        """Return whether a frame may be merged into the last queued one."""
         return (
             bool(self._frames)
             and not self._is_tail_whole
@@ -637,14 +638,14 @@ class Feed:
         )
 
     def _fold(self) -> None:
-        """Make one frame of the older half."""
+        """Merge the older half of the queue into one frame."""
         one = self._frames.popleft()
         for _ in range(MAX_FRAMES // 2):
             one = merged(one, self._frames.popleft(), MAX_MARKS_FEED)
         self._frames.appendleft(one)
 
     def _thinned(self, frame: Frame) -> Frame:
-        """Return the frame with as many marks as the rate allows, evenly chosen."""
+        """Return the frame with its marks evenly downsampled to the rate limit."""
         passed_s = max(0.0, frame.at_s - self._last_s)
         self._last_s = frame.at_s
         most = self.marks_hz * max(1.0, passed_s)

@@ -24,11 +24,11 @@ if TYPE_CHECKING:
 F = TypeVar("F", bound=Callable[..., Any])
 
 Owner = int | Callable[[Any], Any] | None
-"""Whose method is called: the cluster's if None, that of the object which the entry of
-this number returned, or that of the object which this function finds for a cluster."""
+"""The object whose method is called: None for the cluster, an entry number for the
+object that this entry returned, or a function that finds the object for a cluster."""
 
 MAX_BYTES = 32_000_000
-"""Memory that a journal may hold on to; beyond it the oldest entries are dropped."""
+"""Maximum memory of a journal; beyond it the oldest entries are dropped."""
 
 MAX_CHECKPOINTS = 20_000
 
@@ -37,7 +37,7 @@ ENTRY_BYTES, ITEM_BYTES = 800, 100
 
 
 class State(NamedTuple):
-    """Enough of a run to tell it from another; on real sockets only the time."""
+    """A fingerprint of a run's state; on real sockets only the time."""
 
     at_s: float
     digest: int = 0  # of everything delivered
@@ -50,7 +50,7 @@ class NodeName(str):
 
 
 class Entry(NamedTuple):
-    """One call."""
+    """One recorded call."""
 
     number: int
     owner: Owner
@@ -73,7 +73,7 @@ class Journal:
     entries : deque of Entry
         The latest calls, oldest first.
     count : int
-        How many calls there were.
+        The total number of calls, including dropped ones.
     checkpoints : deque of State
         States between calls, for a replay to compare with.
     started_s : float
@@ -115,7 +115,7 @@ class Journal:
         args: tuple[Any, ...],
         kwargs: dict[str, Any],
     ) -> Any:
-        """Make a call, and keep it unless another recorded call or a timer made it."""
+        """Make a call, and record it unless a recorded call or a timer made it."""
         __tracebackhide__ = True
         me, call = threading.get_ident(), function.__wrapped__  # type: ignore[attr-defined]
         if me in self._callers or (run.is_virtual and run.carrier.is_in_event):
@@ -160,7 +160,7 @@ class Journal:
 
 
 def recorded(function: F) -> F:
-    """Keep the calls of a function in the journal.
+    """Decorate a function to record its calls in the journal.
 
     Its first argument is a cluster, or an object that a recorded call returned.
     """
@@ -188,7 +188,7 @@ def _is_handle(kind: type) -> bool:
 
 
 def state_of(run: Any) -> State:
-    """Return the state of a run now."""
+    """Return the current state of a run."""
     carrier = run.carrier
     return State(*carrier.state()) if run.is_virtual else State(carrier.now())
 
@@ -198,7 +198,7 @@ def _listed(value: Any) -> Any:
 
 
 def _kept(value: Any, size: list[int]) -> Any:
-    """Return a copy that later changes leave alone; add its memory to `size`."""
+    """Copy an argument for the journal, and add its memory to `size`."""
     kind = type(value)
     size[0] += ITEM_BYTES
     if kind in (bytes, str):
@@ -213,7 +213,7 @@ def _kept(value: Any, size: list[int]) -> Any:
 
 
 def _given(value: Any, cluster: Cluster) -> Any:
-    """Return an argument as the call takes it: the inverse of `_kept`."""
+    """Restore an argument for a replay: the inverse of `_kept`."""
     kind = type(value)
     if kind in (list, tuple):
         return kind([_given(one, cluster) for one in value])
@@ -223,7 +223,7 @@ def _given(value: Any, cluster: Cluster) -> Any:
 
 
 def spans(from_s: float, to_s: float) -> Iterator[float]:
-    """Yield short numbers that, added to a time one by one, give another exactly.
+    """Yield short decimal steps that lead from `from_s` exactly to `to_s`.
 
     Examples
     --------
@@ -240,7 +240,7 @@ def spans(from_s: float, to_s: float) -> Iterator[float]:
 
 
 def why_not_repeatable(cluster: Cluster, until_s: float) -> str:
-    """Return why the journal does not lead to a time of the run; empty if it does."""
+    """Return why the journal cannot replay up to `until_s`; empty if it can."""
     if not cluster.journal.is_complete:
         return (
             f"the run has made {cluster.journal.count:,} calls, and its journal keeps "
@@ -256,7 +256,7 @@ def why_not_repeatable(cluster: Cluster, until_s: float) -> str:
 
 
 def replay(cluster: Cluster, twin: Cluster, at_s: float, keep: int) -> None:
-    """Bring a new cluster to where another one was at a time.
+    """Replay the journal of `cluster` on the new cluster `twin`, up to `at_s`.
 
     Calls made at that time or later are left out, except for the first `keep`. A
     protocol's method that was under way is started; for any other call that was, the
@@ -269,7 +269,7 @@ def replay(cluster: Cluster, twin: Cluster, at_s: float, keep: int) -> None:
     """
     handles: dict[Owner, Any] = {None: twin}
     with warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # the original run has given them
+        warnings.simplefilter("ignore")  # the original run has issued them
         if twin.now() > at_s:
             reason = (
                 f"cannot rewind to {at_s:g} s: the nodes were joining until "

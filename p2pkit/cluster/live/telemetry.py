@@ -1,7 +1,7 @@
-"""Telemetry: what changes at the nodes of one driver, told at a bounded cost.
+"""Telemetry: reports the changes at one driver's nodes, at a bounded cost.
 
-What nodes know is compared with what was told last, a few nodes at a time: first
-those that did something, then all others in turn.
+Each node's state is compared with its last report, a few nodes at a time: first the
+active nodes, then all others in round-robin order.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from p2pkit.core.driver import NodeState, Tallies
 from p2pkit.observe import NodeSnapshot
 from p2pkit.observe.frames import Fields, Holding, fields_of
 
-# News: what changed at a host's nodes, on its way to whoever makes frames of it.
+# Updates: the changes at a host's nodes, as sent to the frame builder.
 #
-# Contacts stand in one table and edges are numbers, so that the ninety thousand edges
-# of a thousand nodes travel in half a megabyte.
+# Contacts are stored once in a table and edges are indexes into it, so the 90,000 edges
+# of a thousand nodes take half a megabyte.
 
 
 class NodeNews(msgspec.Struct, array_like=True):
-    """One node: whether it is a new one of that name, its role, and its totals."""
+    """An update of one node: whether it is a new incarnation, its role and totals."""
 
     name: str
     is_fresh: bool
@@ -39,7 +39,7 @@ class NodeNews(msgspec.Struct, array_like=True):
 
 
 class MarkNews(msgspec.Struct, array_like=True):
-    """One message of the sample; `ok` and `took_s` are filled in as they show."""
+    """One sampled message; `ok` and `took_s` are filled in once they are known."""
 
     source: str
     to: Address
@@ -53,10 +53,10 @@ class MarkNews(msgspec.Struct, array_like=True):
 
 
 class News(msgspec.Struct, array_like=True):
-    """What changed since the news before.
+    """The changes since the previous update.
 
-    `linked` and `unlinked` are triples of numbers: a node of `nodes`, a kind of
-    `kinds`, a contact of `contacts`.
+    `linked` and `unlinked` are packed triples of indexes into `nodes`, `kinds` and
+    `contacts`.
     """
 
     nodes: list[NodeNews] = []
@@ -84,7 +84,7 @@ class News(msgspec.Struct, array_like=True):
 
 
 class NewsMaker:
-    """Collects what changed into `News`."""
+    """Collects changes into `News`."""
 
     def __init__(self) -> None:
         self._nodes: list[NodeNews] = []
@@ -96,7 +96,7 @@ class NewsMaker:
     def add(
         self, node: NodeNews, linked: Iterable[Edge], unlinked: Iterable[Edge]
     ) -> None:
-        """Add one node, and the edges from it that came and went."""
+        """Add one node with its added and removed out-edges."""
         number = len(self._nodes)
         self._nodes.append(node)
         for flat, edges in ((self._linked, linked), (self._unlinked, unlinked)):
@@ -108,7 +108,7 @@ class NewsMaker:
     def done(
         self, marks: list[MarkNews], let_go: int, sightings: list[Sighting]
     ) -> News | None:
-        """Return all that was added; None if nothing was."""
+        """Return the collected update; None if it is empty."""
         if not (self._nodes or marks or let_go or sightings):
             return None
         contacts = [(_id_bytes(one.id), *one.address) for one in self._contacts]
@@ -134,14 +134,14 @@ encode = msgspec.msgpack.Encoder().encode
 decode = msgspec.msgpack.Decoder(News).decode
 
 
-# Snapshots on their way from a host: every contact once, edges as numbers.
+# The compact form in which hosts send snapshots: each contact once, edges as indexes.
 #
-# A thousand nodes know each other in ninety thousand edges. As pickled structs those
-# are ten megabytes and a second; as below half a megabyte and a tenth of it.
+# A thousand nodes have 90,000 edges. As pickled structs these take ten megabytes and a
+# second; in this form, half a megabyte and a tenth of a second.
 
 
 class Look(msgspec.Struct, array_like=True):
-    """One node; `edges` are numbers in the tables of its `HostLook`."""
+    """One node's snapshot; `edges` are indexes into the tables of its `HostLook`."""
 
     name: str
     state: str
@@ -151,7 +151,7 @@ class Look(msgspec.Struct, array_like=True):
 
 
 class HostLook(msgspec.Struct, array_like=True):
-    """The nodes of one host, with one table of all edges they share."""
+    """The snapshots of one host's nodes, with a shared table of edges."""
 
     contacts: list[tuple[bytes, str, int]]
     kinds: list[str]
@@ -178,7 +178,7 @@ class HostLookMaker:
     ) -> None:
         """Add one node.
 
-        Raises `TypeError` if what its protocol gives as neighbors is none.
+        Raises `TypeError` if its protocol's neighbors are not `Edge` objects.
         """
         edges = list(edges)
         for one in edges:
@@ -205,9 +205,9 @@ class HostLookMaker:
 def unfold(
     look: HostLook, places: dict[str, tuple[int, Address]]
 ) -> dict[str, NodeSnapshot]:
-    """Return the nodes of a host, by name.
+    """Expand a host's compact snapshot into node snapshots, by name.
 
-    `look`: what the host sent. `places`: id and address of every node of ours, by name.
+    `places` maps the name of every node in the cluster to its id and address.
     """
     contacts = [
         Contact(int.from_bytes(number, "big"), (host, port))
@@ -237,14 +237,14 @@ def _node(look: Look, edges: list[Edge], number: int, address: Address) -> NodeS
 
 
 STIRRED_SHARE = 0.7
-"""Share of a sweep's time for nodes that did something; the rest is for all others."""
+"""Fraction of a sweep's time budget for active nodes; the rest is for all others."""
 
 Totals = tuple[int, int, int, int]
 """Messages and bytes sent, messages and bytes received."""
 
 
 class Told:
-    """What was told of one node."""
+    """The last reported state of one node."""
 
     __slots__ = ("edges", "holding", "node", "role", "totals")
 
@@ -253,15 +253,15 @@ class Told:
         self.edges: list[Edge] = []
         self.role = ""
         self.holding: Holding | None = None
-        self.totals: Totals = (-1, 0, 0, 0)  # so few have none: it is told once
+        self.totals: Totals = (-1, 0, 0, 0)  # impossible, to force a first report
 
 
 class Telemetry:
-    """Compares the nodes of one driver with what was told of them.
+    """Compares the nodes of one driver with their last reported state.
 
-    `nodes`: the driver's nodes by name, as they are now. `sampler`: sees their
-    messages. `sent`: messages sent since watching began, as of the last look at the
-    counters.
+    `nodes` is the driver's live mapping of nodes by name, and `sampler` observes their
+    messages. `sent` counts the messages sent since watching began, as of the last time
+    the counters were read.
     """
 
     def __init__(self, nodes: Mapping[str, Node], sampler: Sampler) -> None:
@@ -269,20 +269,20 @@ class Telemetry:
         self._nodes = nodes
         self._told: dict[str, Told] = {}
         self._maker = NewsMaker()
-        self._looked_at: set[str] = set()  # each node stands once in one piece of news
-        self._stirred_at = self._rest_at = 0  # where the sweeps go on
+        self._looked_at: set[str] = set()  # each node appears once per update
+        self._stirred_at = self._rest_at = 0  # where each sweep resumes
         self._has_role: dict[type, bool] = {}  # by class, after its first inspect
         self._totals: dict[str, Totals] = {}
         self._counted: dict[str, tuple[Node, int]] = {}
         self.sent = 0
         self._count()
-        self.sent = self._told_sent = 0  # what was sent before is not ours to tell
+        self.sent = self._told_sent = 0  # ignore messages sent before watching
 
     def news(self, budget_s: float | None = None, *, rest: bool = True) -> News | None:
         """Return what changed since the last call; None if nothing did.
 
-        `budget_s`: how long nodes may be compared; None for until all were. `rest`:
-        whether to look also at nodes that did nothing since.
+        `budget_s` limits the time spent comparing nodes; None compares all. With
+        `rest`, idle nodes are compared too.
         """
         began_s = time.perf_counter()
         self._count()
@@ -300,16 +300,16 @@ class Telemetry:
         return maker.done(marks, let_go, sightings)
 
     def total(self) -> int:
-        """Return how many messages were sent since watching began, restarts or not."""
+        """Return the messages sent since watching began, across restarts."""
         self._count()
         return self.sent
 
     def _count(self) -> None:
-        """Read every node's counters: what it sent is theirs to know, not ours."""
+        """Update the totals from the nodes' own counters, which are exact."""
         for name, node in self._nodes.items():
             totals = (*_sum(node.sent), *_sum(node.received))
             before, sent = self._counted.get(name, (node, 0))
-            if before is not node:  # it was restarted, and the old one is read again
+            if before is not node:  # restarted: read the old incarnation one last time
                 self.sent += _sum(before.sent)[0] - sent
                 sent = 0
             self.sent += totals[0] - sent
@@ -317,14 +317,14 @@ class Telemetry:
             self._totals[name] = totals
 
     def _stirs(self, name: str) -> bool:
-        """Tell whether a node is new, sent or heard something, or died."""
+        """Return whether a node is new, has sent or received a message, or died."""
         told, node = self._told.get(name), self._nodes[name]
         if told is None or told.node is not node or told.totals != self._totals[name]:
             return True
         return node.state is NodeState.DEAD and bool(told.edges)
 
     def _sweep(self, names: list[str], begin: int, until_s: float | None) -> int:
-        """Look at nodes in turn from a place on; return the place to go on from."""
+        """Compare nodes round-robin from `begin`; return the index to resume at."""
         for step in range(len(names)):
             name = names[(begin + step) % len(names)]
             if name in self._looked_at:
@@ -336,7 +336,7 @@ class Telemetry:
         return 0
 
     def _tell(self, name: str) -> None:
-        """Compare one node with what was told of it, and keep the difference."""
+        """Compare one node with its last report, and record the difference."""
         node, told = self._nodes[name], self._told.get(name)
         is_fresh = told is None or told.node is not node
         if told is None or is_fresh:
@@ -355,9 +355,9 @@ class Telemetry:
     def _look_inside(
         self, node: Node, told: Told
     ) -> tuple[list[Edge], str, Holding | None]:
-        """Return a node's neighbors, its role, and what it has of a file.
+        """Return a node's neighbors, its role, and the pieces it holds of a file.
 
-        A bug there is told elsewhere.
+        An exception from the protocol is ignored here and reported elsewhere.
         """
         if node.state is NodeState.DEAD:
             return [], told.role, told.holding
@@ -374,7 +374,7 @@ class Telemetry:
 
 
 def _sum(tallies: Tallies) -> tuple[int, int]:
-    """Return how many messages and how many bytes some tallies have."""
+    """Return the total messages and bytes of the tallies."""
     messages = payload_bytes = 0
     for one in tallies.values():
         messages += one.messages
@@ -382,45 +382,45 @@ def _sum(tallies: Tallies) -> tuple[int, int]:
     return messages, payload_bytes
 
 
-# Sampling: the messages of one driver, all counted, some looked at, on its tap.
+# Sampling: a driver's tap that counts all messages and inspects some of them.
 #
-# What is sent is counted by its pair and kind, which costs 0.3 us a message: nothing
-# beside what most protocols do with it, and 4 % of a flood of pings. So in a flood the
-# rest of a batch is left to the nodes' own counters, unless somebody asked for pairs. A
-# bounded number of a batch is looked at: they become marks, and the last of each node
-# are kept.
+# Sent messages are counted by (sender, peer, type), at 0.3 us each: negligible for most
+# protocols, and 4 % of a ping flood. Under heavy traffic the rest of a batch is
+# therefore left to the nodes' own counters, unless per-peer counts were requested. A
+# bounded number per batch is sampled: these become marks, and each node's latest are
+# kept.
 
 RECENT = 50
-"""Messages of one node that are kept to be looked at."""
+"""Maximum recent messages kept per node for inspection."""
 
 MAX_MARK_BYTES, HEAD_BYTES = 1_000, 256
-"""Maximum payload that a mark carries whole, and what it carries of a longer one."""
+"""Maximum payload that a mark carries in full, and the prefix kept of a longer one."""
 
 MAX_PAIRS = 100_000
-"""Pairs and kinds that a host counts apart; the rest is one sum a node."""
+"""Maximum (sender, peer, type) counters per host; the rest share one per node."""
 
 COUNTED = 250
-"""Messages of a batch that a host counts by pair: 5,000 a second."""
+"""Maximum messages per batch that a host counts by peer: 5,000 per second."""
 
 EXACT_S = 60.0
-"""How long all are counted by pair after somebody has asked for one."""
+"""How long all messages are counted by peer after a request for those counts."""
 
 OTHERS: Address = ("", 0)
-"""Stands for the peers beyond `MAX_PAIRS`."""
+"""The placeholder address of all peers beyond `MAX_PAIRS`."""
 
 MAX_FLYING = 20_000
-"""Messages of the sample that may be on their way at a time, in virtual time."""
+"""Maximum sampled messages tracked in flight, in virtual time."""
 
 UNSETTLED_S = 10.0
-"""How long a message of the sample may be on its way until it is told as lost."""
+"""Time after which a sampled message in flight is reported as lost."""
 
 
 class Sampler:
     """The tap of a driver whose nodes are watched, see `core.Tap`.
 
-    `nodes`: the driver's nodes by name, as they are now. `now`: tells the seconds since
-    the run began. `sample`: messages a batch that are looked at. `pairs`: messages and
-    bytes by the sender's name, the peer's address, and the class.
+    `nodes` is the driver's live mapping of nodes, and `now` returns the seconds since
+    the run began. `sample` is the number of messages sampled per batch. `pairs` holds
+    message and byte counts by sender name, peer address and message class.
     """
 
     def __init__(
@@ -437,8 +437,8 @@ class Sampler:
         self._open()
 
     def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
-        """Count a message, and look at it while there is room."""
-        # The hot path of watching: a try costs nothing where the pair is known.
+        """Count a sent message, and sample it if the batch's quota allows."""
+        # Hot path: the `try` costs nothing when the pair is known.
         try:
             tally = self.pairs[node.name, to, message.__class__]
         except KeyError:
@@ -452,7 +452,7 @@ class Sampler:
             self._look_at(node.name, to, message, data)
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
-        """Look at a message that arrived, while there is room."""
+        """Sample a received message."""
         kind = message.__class__.__name__
         seen = Sighting(self._now(), node.name, sender, "heard", kind, data)
         self._keep_seen(seen)
@@ -466,9 +466,9 @@ class Sampler:
             self._keep_seen(seen)
 
     def take(self) -> tuple[list[MarkNews], int, list[Sighting]]:
-        """Return the marks, how many messages became one, and the sightings.
+        """Return the marks, the number of sampled messages, and the sightings.
 
-        All since the last call; a new batch begins.
+        They cover the time since the last call. A new batch begins.
         """
         taken = self._marks, self._taken, self._sightings
         self._marks, self._sightings = [], []
@@ -476,24 +476,24 @@ class Sampler:
         return taken
 
     def listen(self, limit: int) -> None:
-        """Record messages whole until `limit` were sent."""
+        """Record every message until `limit` have been sent."""
         self._window = max(self._window, limit)
         self._look()
 
     def unlisten(self) -> None:
-        """Record messages whole no more."""
+        """Stop recording every message."""
         self._window = 0
         self._look()
 
     def recent(self, name: str) -> list[Sighting]:
-        """Return the last messages of one node that were looked at."""
+        """Return the most recent sampled messages of one node."""
         return list(self._recent.get(name, ()))
 
     def traffic(self, name: str) -> list[tuple[Address, str, int, int]]:
         """Return what a node sent: peer, kind, messages and bytes.
 
-        Exact, but for what a flood of more than `COUNTED` messages a batch held before
-        the first call; from then on everything is counted.
+        Before the first call, only `COUNTED` messages per batch were counted by peer;
+        each call makes the counts exact for the next `EXACT_S` seconds.
         """
         self._exact_until_s = self._now() + EXACT_S
         self._count_room = sys.maxsize
@@ -547,12 +547,12 @@ class Sampler:
         self._look()
 
     def _keep(self, mark: MarkNews, data: bytes) -> None:
-        """Keep a mark of the sample; when it arrives is another host's to know."""
+        """Store a sampled mark; only the receiving host knows when it arrives."""
         self._marks.append(mark)
 
 
 class FlightSampler(Sampler):
-    """A sampler in virtual time: a mark is kept when its message has arrived."""
+    """A sampler for virtual time: it emits a mark when the message arrives."""
 
     def __init__(
         self, nodes: Mapping[str, Node], now: Callable[[], float], sample: int
@@ -562,19 +562,19 @@ class FlightSampler(Sampler):
         super().__init__(nodes, now, sample)
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
-        """Look at a message that arrived, and end its flight."""
+        """Sample a received message, and complete its mark."""
         super().heard(node, sender, message, data)
         if data in self._flying:
             self._end(node, sender, data, ok=True)
 
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
-        """Look at a message that got lost here, and end its flight."""
+        """Sample a lost message, and complete its mark."""
         super().lost(node, peer, data, reason)
         if data in self._flying:
             self._end(node, peer, data, ok=False)
 
     def take(self) -> tuple[list[MarkNews], int, list[Sighting]]:
-        """Return the same, and as lost what has been on its way for too long."""
+        """Return the batch, with overdue messages marked as lost."""
         before_s = self._now() - UNSETTLED_S
         late = [
             (data, mark)
@@ -599,7 +599,7 @@ class FlightSampler(Sampler):
 
     def _end(self, node: Node, peer: Address, data: bytes, *, ok: bool) -> None:
         flying = self._flying[data]
-        if not ok:  # what is lost where it began was sent just now
+        if not ok:  # a message lost at its sender is the most recent one
             for mark in reversed(flying):
                 if mark.source == node.name and mark.to == peer:
                     self._land(data, mark, ok=False)
@@ -610,9 +610,9 @@ class FlightSampler(Sampler):
                 return
 
     def _leads(self, mark: MarkNews, peer: Address, here: Address) -> bool:
-        """Tell whether a mark's message comes from `peer` and goes to `here`.
+        """Return whether a mark's message goes from `peer` to `here`.
 
-        On a stream one of the two ends is named by its host alone.
+        On a stream, one of the two ends is identified by its host only.
         """
         source = self._nodes[mark.source].me.address
         return (mark.to == here and source[0] == peer[0]) or (
@@ -630,10 +630,10 @@ class FlightSampler(Sampler):
 
 
 class LossSampler(Sampler):
-    """A sampler on sockets: a mark is kept at once, and lost if its sender knows."""
+    """A sampler for sockets: it emits marks at once, and knows only sender losses."""
 
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
-        """Look at a message that got lost here; if it is the last one, say so."""
+        """Sample a lost message; if it is the latest mark, flag that as lost."""
         super().lost(node, peer, data, reason)
         if self._last is data:
             self._marks[-1].ok = False
@@ -643,27 +643,27 @@ class LossSampler(Sampler):
         self._last = data
 
 
-# Thrift: how much of its time a host gives to being watched.
+# The time budget: how much of its time a host spends on telemetry.
 
 QUIET_SHARE, BUSY_SHARE = 0.02, 0.004
-"""Share of the time for comparing nodes while few messages pass, and while many do:
-whoever has time to spare is seen sooner."""
+"""Fraction of the time spent comparing nodes under light and under heavy traffic: a
+host with spare time reports changes sooner."""
 
 QUIET_HZ = 5_000
-"""Messages a second up to which a host is quiet. Its processor time would not tell:
-where processes outnumber processors, a host that is kept waiting looks idle."""
+"""Maximum messages per second of a lightly loaded host. CPU time would mislead: with
+more processes than processors, a host that waits for a processor looks idle."""
 
 
 class Thrift:
-    """Sees how much a host's nodes say, from one question to the next."""
+    """Derives a host's telemetry budget from its message rate since the last call."""
 
     def __init__(self) -> None:
         self._at_s, self._sent = time.monotonic(), 0
 
     def budget_s(self, sent: int) -> float:
-        """Return how long nodes may be compared now, in seconds.
+        """Return the seconds that may be spent comparing nodes now.
 
-        `sent`: messages sent so far.
+        `sent` is the total number of messages sent so far.
         """
         now_s = time.monotonic()
         passed_s, messages = now_s - self._at_s, sent - self._sent
@@ -672,27 +672,27 @@ class Thrift:
         return (QUIET_SHARE if is_quiet else BUSY_SHARE) * passed_s
 
 
-# The beat of a watched cluster: hosts tell at it, and feeds are taken just after.
+# The reporting tick: hosts report on each tick, and feeds are read just after it.
 #
-# Two waits that run free add up. So every host tells at the beats of one clock, the
-# machine's, and a feed takes all that they told a moment later: what happens is on its
-# way after half a beat on average, and after one at most.
+# Two unsynchronized periods would add their delays. So all hosts report on the ticks of
+# the machine's clock, and a feed collects their reports a moment later: a change is
+# reported after half a tick on average, and after one tick at most.
 
 PACE_S = 0.05
-"""Time between two beats: a screen gains nothing from more."""
+"""The interval between ticks; a display gains nothing from a higher rate."""
 
 SETTLE_S = 0.015
-"""How long after a beat a feed takes: until then nearly all hosts have told, on two
-processors with ten processes that want them, too."""
+"""The delay from a tick to reading the feeds. By then nearly all hosts have reported,
+even with ten busy processes on two processors."""
 
 
 def next_beat_s() -> float:
-    """Return the seconds until the next beat; a timer may ring a little early."""
+    """Return the seconds until the next tick, allowing for a timer firing early."""
     left_s = PACE_S - time.monotonic() % PACE_S
     return left_s if left_s > PACE_S / 4 else left_s + PACE_S
 
 
 def next_take_s() -> float:
-    """Return the moment, on the monotonic clock, when feeds take next."""
+    """Return the monotonic time at which feeds are read next."""
     now_s = time.monotonic()
     return now_s + PACE_S - (now_s - SETTLE_S) % PACE_S

@@ -1,4 +1,4 @@
-"""Watching: hosts tell what changes as long as somebody looks, and no longer."""
+"""Subscriptions to a run: hosts report changes only while it has a watcher."""
 
 from __future__ import annotations
 
@@ -22,20 +22,20 @@ if TYPE_CHECKING:
 
 
 COMMAND_S = 30.0
-"""How long hosts may take to begin; some milliseconds a hundred nodes."""
+"""Timeout for the hosts' replies; they need a few milliseconds per 100 nodes."""
 
 
 class Watching:
-    """Who watches a run: its feeds, and its windows of messages.
+    """The watchers of a run: its feeds and message windows.
 
-    The first of them has the hosts begin to tell, the last one has them stop.
+    The hosts start reporting for the first watcher, and stop after the last.
     """
 
     def __init__(self, run: Run, newsroom: Newsroom) -> None:
         self._run, self._newsroom = run, newsroom
         self.is_closed = False
         self._lock = threading.RLock()
-        self._watchers: dict[object, float] = {}  # who, and how many marks a second
+        self._watchers: dict[object, float] = {}  # marks per second, by watcher
 
     @property
     def is_on(self) -> bool:
@@ -56,7 +56,7 @@ class Watching:
             )
 
     def join(self, watcher: object, marks_hz: float = 0.0) -> None:
-        """Have hosts tell, for this watcher too."""
+        """Add a watcher, and start the hosts' reports if it is the first."""
         with self._lock:
             is_first = not self._watchers
             before = self._sample()
@@ -68,7 +68,7 @@ class Watching:
                 self.ask("watch", self._sample())
 
     def leave(self, watcher: object) -> None:
-        """Have hosts stop, unless somebody else still watches; twice does nothing."""
+        """Remove a watcher, if present; stop the hosts' reports after the last."""
         with self._lock:
             if self._watchers.pop(watcher, None) is None or self._watchers:
                 return
@@ -76,20 +76,20 @@ class Watching:
             self._begin("unwatch")
 
     def revived(self, host: int) -> None:
-        """Have a host tell that was started again."""
+        """Resume the reports of a restarted host."""
         with self._lock:
             if self._watchers:
                 self._run.carrier.begin(host, "watch", self._sample())
 
     def ask(self, command: str, *args: Any) -> list[Any]:
-        """Give all hosts that can answer a command, and return what they say."""
+        """Send a command to all responsive hosts, and return their replies."""
         futures = self._begin(command, *args)
         self._run.carrier.wait(futures, COMMAND_S)
-        # A host that is gone has nothing to say, and its nodes are dead.
+        # Skip lost hosts: their nodes are dead.
         return [one.result() for one in futures if one.done() and not one.exception()]
 
     def close(self) -> None:
-        """End every feed: the cluster is closed."""
+        """Close all feeds, because the cluster is closed."""
         self.is_closed = True
         self._newsroom.close("this cluster is closed: make a new one, and watch that")
 
@@ -98,14 +98,14 @@ class Watching:
         self.leave(token)
 
     def _sample(self) -> int:
-        """Return how many messages a host looks at in a batch."""
+        """Return the number of messages that each host samples per batch."""
         wanted = max(self._watchers.values(), default=0.0) * PACE_S
         return (
             -(-int(wanted) // self._run.carrier.hosts) if wanted >= 1 else int(wanted)
         )
 
     def _begin(self, command: str, *args: Any) -> list[Future[Any]]:
-        """Give a command to every host; return the futures of those not paused."""
+        """Send a command to every host; return the futures of those not paused."""
         carrier = self._run.carrier
         paused = self._run.paused_hosts()
         hosts = [one for one in range(carrier.hosts) if carrier.is_up(one)]
@@ -113,7 +113,7 @@ class Watching:
         return [future for host, future in futures.items() if host not in paused]
 
     def _tell_paused(self) -> None:
-        """Tell of nodes whose process cannot answer what was seen before."""
+        """Report the last snapshot of each node whose process is paused."""
         for seat in self._run.seats:
             if seat.last is not None:
                 self._newsroom.hear(_news_of(seat, seat.last))
@@ -135,13 +135,13 @@ def _news_of(seat: Seat, seen: NodeSnapshot) -> Any:
     return maker.done([], 0, [])
 
 
-# Windows: every message of a stretch of time, as both ends saw it.
+# Windows: all messages in a time interval, as observed at both ends.
 
 LIMIT = 10_000
-"""Messages that a window records if not said."""
+"""Default maximum number of messages that a window records."""
 
 ENDS = 3
-"""Sightings that are kept for each message: sent, heard, and lost or heard again."""
+"""Sightings budgeted per message: sent, received, and lost or duplicated."""
 
 
 class Window:
@@ -155,7 +155,7 @@ class Window:
             cluster[3].get(key)
         window.flights
 
-    What is on its way when the block ends is known to its sender alone.
+    A message still in flight when the block ends is recorded only as sent.
     """
 
     def __init__(self, run: Run, limit: int = LIMIT) -> None:
@@ -189,7 +189,7 @@ class Window:
             watching.leave(self)
 
     def hear(self, sightings: list[Sighting]) -> None:
-        """Take what hosts saw; called by the newsroom."""
+        """Add the hosts' sightings; called by the frame builder."""
         with self._lock:
             room = ENDS * self.limit - len(self._sightings)
             self._sightings += sightings[: max(0, room)]
@@ -197,7 +197,7 @@ class Window:
 
     @property
     def flights(self) -> list[Flight]:
-        """The messages so far, in order of time, `limit` of them at most."""
+        """The first `limit` messages so far, in time order."""
         with self._lock:
             if self._flights is None:
                 names = self._run.newsroom.names
@@ -206,18 +206,18 @@ class Window:
 
     @property
     def codec(self) -> Codec:
-        """What turns the messages' bytes into what they say."""
+        """The codec that decodes the messages."""
         codec: Codec = self._run.on_wire.codec
         return codec
 
     @property
     def let_go(self) -> int:
-        """How many messages were sent inside the block and are not in `flights`."""
+        """The number of messages sent inside the block but missing from `flights`."""
         sent = sum(one.sent_s is not None for one in self.flights)
         return max(0, self._after - self._before - sent)
 
     def to_pandas(self) -> pd.DataFrame:
-        """Return a table with a row a message, and `took_ms` where both ends saw it."""
+        """Return one table row per message, with `took_ms` if both ends saw it."""
         from p2pkit.core.libraries import load
 
         rows: list[dict[str, Any]] = []

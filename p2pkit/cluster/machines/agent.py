@@ -1,8 +1,8 @@
 """The agent: launches a cluster's host processes on one machine.
 
-It dials the controller with the cluster's keys, and passes its orders on to the
-launcher that a cluster on one machine has. It listens nowhere. When its connection
-ends, or its own process, so do its hosts. Read first: ``fleet.py``, the other end.
+It connects to the controller with the cluster's keys, and forwards the controller's
+commands to a local launcher. It opens no listening socket. Its hosts exit when its
+connection or its process ends. Read first: ``fleet.py``, the controller's side.
 """
 
 from __future__ import annotations
@@ -22,18 +22,18 @@ from p2pkit.cluster.processes.sockets import connect_dealer
 from p2pkit.cluster.processes.wire import Handover
 from p2pkit.core import ControlLost, SpawnFailed
 
-_RELEASE = sys.modules["p2pkit"].__version__  # no room imports the package above it
+_RELEASE = sys.modules["p2pkit"].__version__  # a subpackage must not import its parent
 VERSIONS = f"p2pkit {_RELEASE} on Python 3.{sys.version_info.minor}"
-"""What all machines must share: classes travel as byte code."""
+"""Versions that must match on all machines, since classes are sent as bytecode."""
 
 DIAL_S = 20.0
-"""How long an agent tries to reach its controller."""
+"""Timeout for connecting to the controller."""
 
 LOOK_MS = 250
-"""How often it asks whether it may stay."""
+"""Interval at which the agent checks whether it should keep running."""
 
 LOG_BYTES = 1 << 16
-"""How much of the hosts' log goes into one message."""
+"""Maximum bytes of the hosts' log per message."""
 
 
 def serve(
@@ -43,7 +43,7 @@ def serve(
     folder: Path,
     may_stay: Callable[[], bool],
 ) -> None:
-    """Be the agent of a machine whose nodes listen at `ip`, until the cluster ends.
+    """Run the agent of a machine whose nodes listen at `ip`, until the cluster ends.
 
     Raises `ControlLost` if the controller cannot be reached, `SpawnFailed` if the
     supervisor ends.
@@ -73,7 +73,7 @@ def serve(
 
 
 class Agent:
-    """Obeys orders, and tells of hosts that end and of what they log."""
+    """Executes the controller's commands, and reports host exits and log output."""
 
     def __init__(
         self, dealer: zmq.Socket[bytes], launcher: Launcher, log: IO[bytes]
@@ -82,7 +82,7 @@ class Agent:
         self._is_over = False
 
     def run(self, may_stay: Callable[[], bool]) -> None:
-        """Serve until told to end, or for as long as it may."""
+        """Serve until the controller says to end, or `may_stay` returns false."""
         poller = zmq.Poller()
         poller.register(self._dealer, zmq.POLLIN)
         if (deaths := self._launcher.fileno()) is not None:
@@ -91,17 +91,17 @@ class Agent:
             ready = dict(poller.poll(LOOK_MS))
             if self._dealer in ready:
                 self._obey(msgspec.msgpack.decode(self._dealer.recv()))
-            self.tell_log()  # before a death, whose reason may stand in it
+            self.tell_log()  # before an exit, which the log may explain
             if deaths is None or deaths in ready:
                 self._tell_deaths()
 
     def tell(self, *message: Any) -> None:
-        """Send the controller a message, without ever waiting for it."""
-        with suppress(zmq.Again):  # it has long taken us for dead
+        """Send a message to the controller without blocking."""
+        with suppress(zmq.Again):  # the controller has long declared us dead
             self._dealer.send(msgspec.msgpack.encode(message), zmq.NOBLOCK)
 
     def tell_log(self) -> None:
-        """Pass on what hosts have written to stderr."""
+        """Forward what the hosts have written to stderr."""
         if text := self._log.read(LOG_BYTES):
             self.tell("log", text)
 

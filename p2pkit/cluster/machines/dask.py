@@ -1,4 +1,4 @@
-"""Dask places a cluster's host processes: one long task on each of its workers.
+"""Run a cluster's host processes on Dask, as one long-running task per worker.
 
 The task is an agent. Once it runs, neither commands nor messages pass through Dask,
 which is loaded only when a cluster starts. Read next: ``fleet.py``.
@@ -27,7 +27,7 @@ from p2pkit.cluster.processes.wire import Handover
 from p2pkit.core import Address, ClusterError, SpawnFailed, brief, parse_address
 
 LOOK_S = 0.1
-"""Time between two looks at what Dask says of workers and tasks."""
+"""Interval for polling Dask about workers and tasks."""
 
 LOOPBACKS = "lo", "lo0"  # on Linux, on macOS
 
@@ -35,7 +35,7 @@ LOOPBACKS = "lo", "lo0"  # on Linux, on macOS
 class DaskLauncher:
     """Runs the host processes of clusters on the workers of a Dask scheduler.
 
-    Nodes listen at the address of their worker, each on a port of its own. One launcher
+    Nodes listen at the address of their worker, each on its own port. One launcher
     serves any number of clusters.
 
     Parameters
@@ -44,10 +44,10 @@ class DaskLauncher:
         Such as ``"tcp://scheduler:8786"``, or an ``SSHCluster``; the address in Dask's
         configuration (``DASK_SCHEDULER_ADDRESS``) if not given. It stays open.
     workers : int
-        How many workers to wait for. All that are there by then are used.
+        How many workers to wait for. All workers connected by then are used.
     listen : str, optional
         ``HOST`` or ``HOST:PORT`` of this machine, that hosts connect to; a free port at
-        the address that leads to the workers if not given.
+        the local address that routes to the workers if not given.
     interface : str, optional
         The workers' interface at which nodes listen instead, such as ``ib0``.
     timeout_s : float
@@ -85,9 +85,9 @@ class DaskLauncher:
         self.listen = None if listen is None else _listen_at(str(listen))
 
     def connect(self) -> Fleet:
-        """Return the machines for one cluster; a `Cluster` asks when it starts.
+        """Return the machines for one cluster; called when a `Cluster` starts.
 
-        Raises `SpawnFailed` if the scheduler, or workers, are not there in time.
+        Raises `SpawnFailed` if the scheduler or the workers do not respond in time.
         """
         workers = DaskWorkers(self)
         try:
@@ -140,7 +140,7 @@ class DaskWorkers:
             raise SpawnFailed(reason)
 
     def start(self, machine: int, handover: Handover, identity: bytes) -> None:
-        """Submit an agent to a machine's worker, or to one that took its place."""
+        """Submit an agent to a machine's worker, or to its replacement."""
         from p2pkit.cluster.machines import agent  # imports zmq
 
         if machine in self._tasks:
@@ -151,7 +151,7 @@ class DaskWorkers:
         )  # fmt: skip
 
     def wait(self, machine: int, dialed_in: threading.Event) -> None:
-        """Wait for an agent; raise `SpawnFailed` if its task ends, or is late."""
+        """Wait for an agent; raise `SpawnFailed` if its task ends or times out."""
         task, timeout_s = self._tasks[machine], self._launcher.timeout_s
         deadline_s = time.monotonic() + timeout_s
         while not dialed_in.wait(LOOK_S):
@@ -168,7 +168,7 @@ class DaskWorkers:
             raise SpawnFailed(reason)
 
     def close(self, ending: Iterable[int]) -> None:
-        """Wait a little for agents to end; have the scheduler forget their tasks."""
+        """Wait briefly for the agents to exit, then release their tasks."""
         deadline_s = time.monotonic() + END_S
         for machine in ending:
             while not self._tasks[machine].done() and time.monotonic() < deadline_s:
@@ -176,11 +176,11 @@ class DaskWorkers:
         for task in self._tasks.values():
             task.release()
         if self._client is not self._launcher.scheduler:
-            with suppress(OSError):  # a scheduler that is gone needs no goodbye
+            with suppress(OSError):  # the scheduler may already be gone
                 self._client.close(END_S)
 
     def _threads(self) -> dict[str, int]:
-        """Return the workers that there are now, and the threads of each."""
+        """Return the current workers and their thread counts."""
         if self._client.status == "running":
             with suppress(OSError):
                 timeout_s = self._launcher.timeout_s
@@ -204,7 +204,7 @@ class DaskWorkers:
 def _be_agent(
     handover: Handover, identity: bytes, interface: str | None, versions: str
 ) -> str:
-    """Run in a worker for as long as the cluster lives; return why it has ended."""
+    """Run the agent in a worker until the cluster ends; return why it stopped."""
     from p2pkit.cluster.machines import agent
 
     if versions != agent.VERSIONS:
@@ -227,7 +227,7 @@ def _be_agent(
         ) as folder:
             agent.serve(handover, identity, ip, Path(folder), may_stay)
     except (ClusterError, OSError, ValueError) as error:
-        return str(error)  # of a task that raises, Dask logs the arguments: our keys
+        return str(error)  # do not raise: Dask would log the arguments, our keys
     return "it was closed"
 
 
@@ -259,7 +259,8 @@ def _client(scheduler: Any, timeout_s: float) -> Any:
         reason = f"no Dask scheduler is named: {advice}"
         raise SpawnFailed(reason)
     try:
-        if isinstance(scheduler, str):  # a client that trips over it stays half open
+        # Validate first: a failed Client stays half open
+        if isinstance(scheduler, str):
             dask.comm.get_address_host(scheduler)
         return dask.Client(scheduler, timeout=timeout_s, set_as_default=False)
     except (OSError, RuntimeError, TypeError, ValueError) as error:
@@ -268,7 +269,7 @@ def _client(scheduler: Any, timeout_s: float) -> Any:
 
 
 def _ip_of(worker: str) -> str:
-    """Return the IPv4 address in a worker's.
+    """Return the IPv4 address of a worker's URL.
 
     Examples
     --------
@@ -276,7 +277,7 @@ def _ip_of(worker: str) -> str:
     ('10.0.0.7', '127.0.0.1')
     """
     parts = urlsplit(worker)
-    if parts.scheme == "inproc":  # a thread of this process, which listens nowhere
+    if parts.scheme == "inproc":  # a thread of this process, without a socket
         return "127.0.0.1"
     try:
         return socket.gethostbyname(parts.hostname or worker)
@@ -286,7 +287,7 @@ def _ip_of(worker: str) -> str:
 
 
 def _ip_toward(worker: str) -> str:
-    """Return our address on the way to a worker; no packet is sent to find it."""
+    """Return the local IP address that routes to a worker, without sending a packet."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
             probe.connect((_ip_of(worker), 1))
