@@ -45,7 +45,7 @@ MAX_NAME_BYTES = 255
 
 
 class SharedFile(NamedTuple):
-    """One file: its number, counted from 1, its name, its bytes and their SHA-1."""
+    """A shared file: its index (from 1), name, content and SHA-1."""
 
     number: int
     name: str
@@ -54,12 +54,12 @@ class SharedFile(NamedTuple):
 
 
 class Library:
-    """Shared files, found by words."""
+    """The shared files, indexed by keyword."""
 
     def __init__(self) -> None:
         self.files: dict[int, SharedFile] = {}
         self._by_word: dict[str, set[int]] = {}
-        self._by_sha1: dict[bytes, int] = {}  # the number of the first with a content
+        self._by_sha1: dict[bytes, int] = {}  # the first file with each hash
         self._next = 1
 
     def add(self, name: str, data: bytes = b"") -> SharedFile:
@@ -68,7 +68,7 @@ class Library:
         Raises
         ------
         LocalProtocolError
-            If the name has no word or is too long, or the file or the library is.
+            If the name is invalid, the file is too large, or the library is full.
         """
         found = words(name)
         if not found or len(name.encode()) > MAX_NAME_BYTES or not name.isprintable():
@@ -114,7 +114,7 @@ class Library:
 
     @property
     def words(self) -> list[str]:
-        """Every word of every name, for a leaf's query table."""
+        """All keywords of all file names, for the query routing table."""
         return sorted(self._by_word)
 
     @property
@@ -126,11 +126,11 @@ class Library:
 
 
 EVERYTHING = "    "
-"""What a neighbor asks to be told of every file; from farther away it asks nothing."""
+"""The index query, which lists all files; honored only from a direct neighbor."""
 
 
 class Answers:
-    """Answers questions out of one servent's library."""
+    """Answers queries from one servent's library."""
 
     def __init__(
         self,
@@ -144,13 +144,13 @@ class Answers:
         self.servent = servent_guid(me)
 
     def to(self, query: Query) -> Iterator[QueryHit]:
-        """Yield the hits for a question: none, if no file matches."""
+        """Yield the hits for a query, if any file matches."""
         found = self._find(query)
         for at in range(0, len(found), self.config.max_hits):
             part = found[at : at + self.config.max_hits]
             yield QueryHit(
                 guid=query.guid,
-                ttl=query.hops + 1,  # as far as the question has come
+                ttl=query.hops + 1,  # just enough to reach the originator
                 address=self.me,
                 results=tuple(_result(one) for one in part),
                 servent=self.servent,
@@ -172,24 +172,24 @@ def _result(one: SharedFile) -> Result:
     return Result(one.number, len(one.data), one.name, write_urn(one.sha1))
 
 
-# Neighborhood: what neighbors tell each other, so that less has to be asked.
+# Neighborhood: the degrees and file lists that neighbors exchange.
 #
-# Each says how many links it has, and again when that has changed, for the sake of
-# walks that prefer large servents.
+# Each servent announces its degree, and again when it changes, for random walks that
+# are biased toward high-degree nodes.
 
 DEGREE, FILES, MORE_FILES = 3, 4, 5
 
 MAX_FILES_NEARBY = 1_000
-"""Files of one neighbor that are remembered."""
+"""Maximum files remembered per neighbor."""
 
 FILES_A_MESSAGE = 100
 
 SETTLE_S = 0.5
-"""How long a change of links or files waits for more, before neighbors are told."""
+"""How long changes to links or files are batched before neighbors are notified."""
 
 
 class Neighborhood:
-    """What one servent tells its neighbors, and what they have told it."""
+    """A servent's exchange of degrees and file lists with its neighbors."""
 
     def __init__(
         self, ctx: BothContext, config: GnutellaConfig, links: Links, library: Library
@@ -197,12 +197,12 @@ class Neighborhood:
         self.ctx, self.config = ctx, config
         self.links, self.library = links, library
         self._files: dict[Link, list[tuple[frozenset[str], Result]]] = {}
-        self._told: dict[Link, int] = {}  # the degree that a neighbor was told
+        self._told: dict[Link, int] = {}  # the degree last sent to each neighbor
         self._has_changed = False
         self._timer: Timer | None = None
 
     def on_up(self, link: Link) -> None:
-        """Hear what a peer has said of itself, and tell it what we share."""
+        """Record a new neighbor's degree, and send it our file list if enabled."""
         said = link.greeting.header("x-links") or link.greeting.header("x-degree")
         if said.isascii() and said.isdigit() and len(said) < 6:
             link.degree = int(said)
@@ -224,9 +224,9 @@ class Neighborhood:
             self._settle()
 
     def on_vendor(self, link: Link, message: Vendor) -> None:
-        """Hear what a neighbor tells; what is not for us is passed over.
+        """Handle a neighbor's vendor message; those of other vendors are ignored.
 
-        Raises `RemoteProtocolError` if it cannot be read, or is too much.
+        Raises `RemoteProtocolError` if it is malformed or lists too many files.
         """
         if message.vendor != VENDOR:
             return
@@ -239,7 +239,7 @@ class Neighborhood:
             raise RemoteProtocolError("malformed payload") from error
 
     def answers(self, query: Query) -> Iterator[QueryHit]:
-        """Yield the hits of our neighbors for a question."""
+        """Yield hits on behalf of our neighbors (one-hop replication)."""
         wanted = words(query.text) if self._files else frozenset()
         for link, files in self._files.items() if wanted else ():
             found = [result for known, result in files if wanted <= known]

@@ -37,7 +37,7 @@ from p2pkit.protocols.gnutella.wire import Greeting, Text
 
 
 class Stage(Enum):
-    """How far a handshake is; what moves it is in `TURNS`."""
+    """The state of a handshake; `TURNS` holds the transitions."""
 
     OPENED = "the stream is there, and whoever opened it is to speak"
     OFFERED = "we have said CONNECT"
@@ -46,27 +46,27 @@ class Stage(Enum):
 
 
 class Link:
-    """A stream, and what its handshake has brought.
+    """A connection to a peer, and what its handshake has established.
 
     Attributes
     ----------
     stream : Address
-        Where the stream comes from, or goes to.
+        The remote address of the stream.
     peer : Address
-        Where the peer listens, as far as we know.
+        The peer's listening address, as far as we know.
     is_listening : bool
-        Whether we have dialed it there, or it has said so; else `peer` is only where
-        its stream comes from, and nobody else is to try that.
+        Whether we dialed `peer` or the peer advertised it; otherwise it is only the
+        stream's source address and must not be passed on.
     stage : Stage
-        How far the handshake is.
+        The state of the handshake.
     role : str
-        What the picture calls the link.
+        The link's label in the live view.
     degree : int
-        Links that the peer has, if it has said so; else 0.
+        The number of links that the peer reported, or 0.
     has_table : bool
-        Whether the peer sends and reads query tables.
+        Whether the peer exchanges query routing tables.
     greeting : Greeting
-        What the peer said last in the handshake.
+        The peer's latest handshake message.
     """
 
     __slots__ = (
@@ -88,33 +88,33 @@ class Link:
         self.quiet_rounds = 0
 
     def set_deadline(self, timer: Timer | None) -> None:
-        """Have a timer end the link unless it is open by then; None for no timer."""
+        """Replace the handshake timeout timer; None cancels it."""
         if self._deadline is not None:
             self._deadline.cancel()
         self._deadline = timer
 
     @property
     def is_kin(self) -> bool:
-        """Whether the peer is a servent of ours, and knows what only those say."""
+        """Whether the peer is a p2pkit servent, which supports our extensions."""
         return self.greeting.header("user-agent").startswith(AGENT)
 
     @property
     def is_open(self) -> bool:
-        """Whether messages may cross it."""
+        """Whether the handshake is complete, so that messages can be sent."""
         return self.stage is Stage.OPEN
 
 
 MAX_SILENT = 64
-"""Streams of others that may be silent yet, or as many as there may be links."""
+"""Maximum incoming streams that have sent nothing yet; `max_links` if higher."""
 
 
 REST_S = 60.0
-"""How long a stranger is not dialed that wants no link: gtk-gnutella bans for minutes
-who opens more than two streams in one."""
+"""Back-off before redialing a third-party servent that refused a link: gtk-gnutella
+bans a host for minutes if it opens more than two connections in a minute."""
 
 
 class Links:
-    """The links of one servent, and those that are about to be."""
+    """The links of one servent, including those still in their handshake."""
 
     def __init__(
         self,
@@ -126,33 +126,33 @@ class Links:
         self.ctx, self.config, self.streams = ctx, config, streams
         self.hosts = speech.hosts
         self.handshake = Handshake(self, speech)
-        self.on_up: Callable[[Link], None]  # set by the node, as the three below
+        self.on_up: Callable[[Link], None]  # these three are set by the node
         self.on_down: Callable[[Link], None]
         self.on_http: Callable[[Address, Text], None]
         self.by_stream: dict[Address, Link] = {}
-        self._by_peer: dict[Address, dict[Address, Link]] = {}  # and by stream
-        self._silent: dict[Address, None] = {}  # streams of who has not spoken yet
+        self._by_peer: dict[Address, dict[Address, Link]] = {}  # by peer, then stream
+        self._silent: dict[Address, None] = {}  # incoming, nothing received yet
         self.dialing: dict[Address, None] = {}
-        self.resting: dict[Address, None] = {}  # who wants no link for a while
-        self.in_use: dict[Address, Link] = {}  # the open ones, by stream
+        self.resting: dict[Address, None] = {}  # peers not to redial for a while
+        self.in_use: dict[Address, Link] = {}  # open links, by stream
 
     def open(self) -> Collection[Link]:
-        """Return the links that messages may cross, the oldest first."""
+        """Return the open links, oldest first."""
         return self.in_use.values()
 
     def to(self, peer: Address) -> list[Link]:
-        """Return the links to a peer, open or about to be."""
+        """Return the links to a peer, open or in their handshake."""
         return list(self._by_peer.get(peer, {}).values())
 
     def count_with(self, link: Link) -> int:
-        """Return how many peers there are or are agreed on, that of `link` among them.
+        """Return the number of linked or handshaking peers, including that of `link`.
 
-        Who has not said anything yet takes nobody's place.
+        Other incoming streams that have sent nothing yet do not count.
         """
         return len(self._by_peer) - len(self._silent) + (link.stream in self._silent)
 
     def peers(self) -> set[Address]:
-        """Return who is linked, or about to be by our own wish."""
+        """Return the peers that we are linked to or dialing."""
         return self._by_peer.keys() | self.dialing.keys()
 
     def dial(self, peer: Address) -> None:
@@ -162,7 +162,7 @@ class Links:
             self.dialing[peer] = None
 
     def close(self, link: Link, code: int = 0, reason: str = "") -> None:
-        """Close a link, with a word for its peer if it is open, and say so here."""
+        """Close a link, send Bye if it is open and has a `reason`, call `on_down`."""
         if link.stream not in self.by_stream:
             return
         self._forget(link)
@@ -173,12 +173,12 @@ class Links:
         self._ended(link)
 
     def leave(self, link: Link) -> None:
-        """Close a link that its peer does not want."""
+        """Close a link that the peer has declined, and back off."""
         self._spare(link)
         self.close(link)
 
     def refuse(self, link: Link, reason: str) -> None:
-        """Close a link whose peer broke a rule.
+        """Close a link whose peer violated the protocol.
 
         Raises
         ------
@@ -189,7 +189,7 @@ class Links:
         raise RemoteProtocolError(reason)
 
     def opened(self, link: Link) -> None:
-        """Take a link into use, whose handshake has ended well."""
+        """Mark a link as open after a successful handshake."""
         link.stage = Stage.OPEN
         link.set_deadline(None)
         self.in_use[link.stream] = link
@@ -214,7 +214,7 @@ class Links:
             self.refuse(link, "too many handshakes at once")
 
     def on_close(self, stream: Address) -> None:
-        """Hear that a stream is gone, or never came to be."""
+        """Handle a stream that closed or failed to open."""
         link = self.by_stream.get(stream)
         if link is not None:
             self._spare(link)
@@ -226,7 +226,7 @@ class Links:
         self._ended(link)
 
     def on_text(self, stream: Address, text: Text) -> None:
-        """Take the next step of a handshake, or see that this is none."""
+        """Advance a handshake, or hand the stream over if it carries HTTP."""
         link = self.by_stream[stream]
         if isinstance(text, Greeting):
             self.handshake.on_greeting(link, text)
@@ -239,7 +239,7 @@ class Links:
             self.on_http(stream, text)
 
     def rename(self, link: Link, peer: Address) -> None:
-        """Hear where the peer of a link listens."""
+        """Record the listening address of a link's peer."""
         self._unname(link)
         link.peer, link.is_listening = peer, True
         self._by_peer.setdefault(peer, {})[link.stream] = link
@@ -249,12 +249,12 @@ class Links:
             self.close(link, 200, "Leaving")
 
     def rest(self, peer: Address) -> None:
-        """Have nobody call a peer for a while, though it was known from the start."""
+        """Avoid dialing a peer for `REST_S` seconds, even if it is a bootstrap peer."""
         self.resting[peer] = None
         self.ctx.after(REST_S, lambda: self.resting.pop(peer, None))
 
     def _spare(self, link: Link) -> None:
-        """Leave a stranger in peace for a while, for it wants no link."""
+        """Back off from a third-party servent that has declined a link."""
         if not link.is_kin and self.hosts.forget(link.peer):
             self.rest(link.peer)
             self.ctx.after(REST_S, lambda: self.hosts.add(link.peer))
@@ -281,7 +281,7 @@ class Links:
             raise RemoteProtocolError("handshake too slow")
 
 
-# Handshake: who may say what, when, and what follows from it.
+# Handshake: the state machine and its transitions.
 
 CONNECT, CONNECT_04 = "GNUTELLA CONNECT/0.6", "GNUTELLA CONNECT/0.4"
 OK, OK_04 = "GNUTELLA/0.6 200 OK", "GNUTELLA OK"
@@ -289,7 +289,7 @@ BUSY, TWICE = "GNUTELLA/0.6 503 Busy", "GNUTELLA/0.6 503 Already connected"
 
 
 class Line(Enum):
-    """What the first line of a block means."""
+    """The type of a handshake message, by its first line."""
 
     OFFER = "GNUTELLA CONNECT/"
     OFFER_04 = CONNECT_04
@@ -311,16 +311,16 @@ TURNS: dict[tuple[Stage, Line], str] = {
     (Stage.ANSWERED, Line.ACCEPT): "_on_agreed",
     (Stage.ANSWERED, Line.REFUSE): "_on_refusal",
 }
-"""Who may say what, when; all else ends the stream."""
+"""The handler for each state and message type; anything else closes the stream."""
 
 TRIES = "x-try", "x-try-ultrapeers"
 
 NAMES = "listen-ip", "node", "x-my-address"
-"""Headers that say where a servent listens; which one depends on its vendor."""
+"""Headers that give a servent's listening address; vendors use different ones."""
 
 
 class Handshake:
-    """Takes the steps."""
+    """The handshake state machine, for all links of a servent."""
 
     def __init__(self, links: Links, speech: Speech) -> None:
         self.links, self.speech = links, speech
@@ -330,11 +330,11 @@ class Handshake:
         self.speech.say(link, CONNECT)
 
     def on_greeting(self, link: Link, greeting: Greeting) -> None:
-        """Take the next step.
+        """Handle the peer's next handshake message.
 
-        Raises `RemoteProtocolError` if the peer says what is not its turn to say.
+        Raises `RemoteProtocolError` if it is not allowed in the current state.
         """
-        headers = *greeting.headers, *link.greeting.headers  # the latest counts
+        headers = *greeting.headers, *link.greeting.headers  # the latest value wins
         link.greeting = Greeting(greeting.line, headers)
         for name in TRIES:
             for address in read_hosts(greeting.header(name)):
@@ -359,14 +359,14 @@ class Handshake:
 
     def _on_offer_04(self, link: Link) -> None:
         if self.speech.objection(link, self.links.count_with(link)):
-            self.links.close(link)  # there was no word for that
+            self.links.close(link)  # version 0.4 has no refusal message
         else:
             self.speech.say(link, OK_04)
             self._on_agreed(link)
 
     def _on_answer(self, link: Link) -> None:
         if line := self.speech.second_thoughts(link):
-            self.links.hosts.forget(link.peer)  # until somebody names it again
+            self.links.hosts.forget(link.peer)  # until a peer reports it again
             self.links.rest(link.peer)
             self._end(link, line)
             return
@@ -377,14 +377,14 @@ class Handshake:
         self.links.opened(link)
 
     def _on_refusal(self, link: Link) -> None:
-        self.links.leave(link)  # no offense
+        self.links.leave(link)  # not a protocol violation
 
     def _end(self, link: Link, line: str) -> None:
         self.speech.say(link, line)
         self.links.close(link)
 
     def _hear_name(self, link: Link) -> None:
-        """Note where the peer listens; its host is the stream's, whatever it says."""
+        """Record the peer's listening port; the host is always the stream's."""
         for name in NAMES:
             listens = read_host(link.greeting.header(name))
             if listens is not None:
@@ -392,10 +392,10 @@ class Handshake:
                 return
 
     def _is_crossing(self, link: Link) -> bool:
-        """Whether we are dialing the peer that dials us, and our stream is to stay.
+        """Return whether both sides dial simultaneously and our stream wins.
 
-        Both ends keep the stream of the one with the lower address. A link that was
-        open before gives way: its peer has started again.
+        Both ends keep the stream dialed by the lower address. A link that was already
+        open is replaced, since its peer must have restarted.
         """
         mine = [one for one in self.links.to(link.peer) if one.ours and not one.is_open]
         is_dialing = bool(mine) or link.peer in self.links.dialing
@@ -404,7 +404,7 @@ class Handshake:
 
 @lru_cache(64)
 def meaning(line: str) -> Line:
-    """Return what a first line means.
+    """Classify the first line of a handshake message.
 
     Examples
     --------
@@ -421,16 +421,16 @@ Headers = tuple[tuple[str, str], ...]
 
 
 def named(name: str, addresses: Iterable[Address]) -> Headers:
-    """Return the header that names some servents; none if there are none."""
+    """Return a header that lists addresses, or no header if there are none."""
     text = write_hosts(addresses)
     return ((name, text),) if text else ()
 
 
 class Speech:
-    """Says the lines of a handshake, with the headers that belong to each.
+    """The handshake policy: which links to accept, and which headers to send.
 
-    `ctx`, `config`, `hosts`: the node's driver, its settings, and whom it has heard of.
-    `links`: returns the open links, for crawlers.
+    `ctx`, `config` and `hosts` are the node's driver, settings and host cache. `links`
+    returns the open links, for crawlers.
     """
 
     def __init__(
@@ -443,7 +443,7 @@ class Speech:
         self.ctx, self.config, self.hosts, self.links = ctx, config, hosts, links
 
     def about(self, link: Link) -> Headers:
-        """Return what this servent can do, for a peer that is to decide."""
+        """Return the headers that advertise this servent's capabilities."""
         hops = str(min(self.config.ttl, MAX_TTL))
         return (
             ("user-agent", AGENT), ("ggep", "0.5"), ("vendor-message", "0.1"),
@@ -452,30 +452,30 @@ class Speech:
         )  # fmt: skip
 
     def degree(self) -> int:
-        """Return how many links we claim to have."""
+        """Return the degree that we advertise."""
         return self.config.degree
 
     def objection(self, link: Link, streams: int) -> str:
-        """Return the line that turns an offer down; empty to take it.
+        """Return the status line that rejects a connection, or "" to accept it.
 
-        `link`: who offers; what it said is in `link.greeting`. `streams`: links there
-        are, open or about to be, with this one.
+        The peer's headers are in `link.greeting`. `streams` is the number of open and
+        pending links, including this one.
         """
         return BUSY if streams > self.config.max_links else ""
 
     def second_thoughts(self, link: Link) -> str:
-        """Return the line that turns an answer to our offer down; empty to take it."""
+        """Return the status line that rejects a peer's response, or "" to accept."""
         return ""
 
     def conclusion(self, link: Link) -> Headers:
-        """Return what is to be said in the third step, after all."""
+        """Return the headers for the third step of the handshake."""
         return ()
 
     def tries(self, link: Link) -> Headers:
         return named("x-try", (x for x in self.hosts.newest() if x != link.peer))
 
     def crawled(self) -> Headers:
-        """Return who our peers are, for a crawler."""
+        """Return the headers that list our peers, for a crawler."""
         return named("peers", (x.peer for x in self.links() if x.is_listening))
 
     def say(self, link: Link, line: str) -> None:
@@ -495,72 +495,71 @@ class Speech:
         return *self.about(link), *where, *self.tries(link)
 
 
-# Streams: which part of a servent each stream belongs to, from dial to close.
+# Streams: which component of a servent owns each stream, from dial to close.
 
 
 class User(Protocol):
-    """A part of the servent that has streams."""
+    """A component of the servent that owns streams."""
 
     def on_open(self, stream: Address, ours: bool) -> None:
-        """Hear that a stream is there; `ours` if this part has dialed it."""
+        """Handle a new stream; `ours` if this component dialed it."""
         ...
 
     def on_close(self, stream: Address) -> None:
-        """Hear that the other end has closed, or that a dial came to nothing."""
+        """Handle a stream that the peer closed or that failed to open."""
         ...
 
     def on_text(self, stream: Address, text: Text) -> None:
-        """Hear a block of text."""
+        """Handle a handshake or HTTP message."""
         ...
 
 
 class Streams:
-    """All streams of one servent.
+    """All streams of one servent, each assigned to the component that owns it.
 
-    `ctx`: the node's driver. `max_per_host`: streams that one other host may have
-    opened.
+    `ctx` is the node's driver; `max_per_host` limits incoming streams per host.
     """
 
     def __init__(self, ctx: BothContext, max_per_host: int) -> None:
         self.ctx, self.max_per_host = ctx, max_per_host
-        self.newcomers: User  # set by the node: who has the streams of others at first
+        self.newcomers: User  # set by the node: the first owner of incoming streams
         self._users: dict[Address, User] = {}
         self._dialing: dict[Address, User] = {}
-        self._closing: set[Address] = set()  # dialed by us, and not yet gone
-        self._guests: set[Address] = set()  # opened by others
-        self._by_host: dict[str, int] = {}  # how many of those
+        self._closing: set[Address] = set()  # outgoing streams that are still closing
+        self._guests: set[Address] = set()  # incoming streams
+        self._by_host: dict[str, int] = {}  # their number per host
 
     def __contains__(self, to: Address) -> bool:
-        """Whether we have, or are to have, a stream to an address."""
+        """Return whether a stream to an address is open or being dialed."""
         return to in self._users or to in self._dialing
 
     def dial(self, to: Address, user: User) -> bool:
-        """Open a stream; return whether that may be, for there can only be one."""
+        """Open a stream; return False if one exists or the address is our own."""
         if to in self or to == self.ctx.me.address:
             return False
         self._dialing[to] = user
-        if to not in self._closing:  # else as soon as that one is gone
+        if to not in self._closing:  # otherwise once the old stream has closed
             self.ctx.connect(to)
         return True
 
     def give(self, stream: Address, user: User) -> None:
-        """Have a stream belong to another part from now on."""
+        """Transfer a stream to another component."""
         self._users[stream] = user
 
     def send(self, stream: Address, message: Any) -> None:
         self.ctx.send_stream(stream, message)
 
     def close(self, stream: Address) -> None:
-        """Close when what was sent has gone; nobody here is told."""
+        """Close a stream after flushing it, without notifying its owner."""
         if self._users.pop(stream, None) is not None:
             if not self._forget_guest(stream):
                 self._closing.add(stream)
             self.ctx.close(stream)
 
     def on_connected(self, stream: Address) -> None:
-        """Give a new stream to whom it belongs.
+        """Hand a new stream to its owner.
 
-        Raises `RemoteProtocolError` if its host has too many already.
+        Raises `RemoteProtocolError` if its host already has too many streams.
         """
         user = self._dialing.pop(stream, None)
         self._users[stream] = user or self.newcomers
@@ -587,7 +586,7 @@ class Streams:
 
     def on_text(self, stream: Address, text: Text) -> None:
         user = self._users.get(stream)
-        if user is not None:  # else it was on its way when we closed
+        if user is not None:  # otherwise it was in flight when we closed
             user.on_text(stream, text)
 
     def stop(self) -> None:

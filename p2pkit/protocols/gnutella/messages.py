@@ -3,7 +3,7 @@
 All but the handshake start with the same 23-byte header: id, type, time to live, hop
 count and payload length.
 Source: "The Gnutella Protocol Specification v0.4" (Clip2, 2001), and "RFC-Gnutella
-0.6" (Klingberg and Manfredi, 2002), section 2. How each looks in bytes: ``wire.py``.
+0.6" (Klingberg and Manfredi, 2002), section 2. For their encoding, see ``wire.py``.
 Read next: ``links.py``, then ``servent.py``.
 """
 
@@ -30,21 +30,21 @@ from p2pkit.core import (
 )
 from p2pkit.protocols.gnutella.query_table import BITS, INFINITY
 
-# Extensions of messages: GGEP, which names them, and HUGE, which names contents.
+# Message extensions: GGEP for named extensions, and HUGE for content hashes.
 #
-# A block of GGEP is a magic byte and then, for each extension, flags, a name, a length
-# and data. Who does not know an extension passes it on. Data may be packed twice over:
-# deflated, and with zeros taken out (COBS), for a zero ends texts. What others send is
-# read as far as it can be; a bomb is refused.
+# A GGEP block is a magic byte followed by the flags, name, length and data of each
+# extension. Unknown extensions are forwarded unchanged. Data may be deflated, and also
+# COBS-encoded because a zero byte ends a string. Received blocks are parsed as far as
+# possible; decompression bombs are rejected.
 # Source: J. Thomas, "Gnutella Generic Extension Protocol (GGEP)", 2002.
 
 MAGIC = 0xC3
 
 MAX_EXTENSIONS = 64
-"""Extensions read of one block; real servents send less than ten."""
+"""Maximum extensions per block; real servents send fewer than ten."""
 
 MAX_INFLATED_BYTES = 65_536
-"""What all deflated extensions of one block may come to."""
+"""Maximum total size of the inflated extensions of one block."""
 
 MAX_DATA_BYTES = (1 << 18) - 1
 
@@ -54,10 +54,10 @@ _END, _MORE, _SIX = 0x40, 0x80, 0x3F
 
 
 def write_ggep(extensions: Mapping[str, bytes]) -> bytes:
-    """Return a block of extensions without a zero in it; nothing if there are none.
+    """Encode extensions as a GGEP block without zero bytes; empty if there are none.
 
-    Raises `LocalProtocolError` if a name has not 1 to 15 ASCII characters, or data are
-    too long.
+    Raises `LocalProtocolError` if a name is not 1 to 15 ASCII characters, or the data
+    is too long.
 
     Examples
     --------
@@ -77,12 +77,10 @@ def write_ggep(extensions: Mapping[str, bytes]) -> bytes:
 
 
 def read_ggep(data: bytes) -> tuple[dict[str, bytes], bytes]:
-    """Return the extensions of the block that `data` begins with, and what follows it.
+    """Parse the GGEP block at the start of `data`; return it and the remainder.
 
-    A block that breaks off, or lies about a length, gives what came before that.
-
-    Raises `RemoteProtocolError` if it has too many extensions, or they inflate to too
-    much.
+    A truncated or malformed block yields the extensions before the error. Raises
+    `RemoteProtocolError` if there are too many or they inflate beyond the limit.
     """
     found: dict[str, bytes] = {}
     if not data or data[0] != MAGIC:
@@ -139,11 +137,11 @@ def _read_length(data: bytes, at: int) -> tuple[int, int]:
     raise ValueError(message)
 
 
-# HUGE: what a file is, beside what it is called.
+# HUGE: identifying a file by its content hash.
 #
-# A file's SHA-1 names its content whatever its name is, as ``urn:sha1:`` and 32 letters
-# of base 32. It stands in the extensions of a hit or a question, which are parted by
-# bytes of 1c; one of them may be a GGEP block, with bytes of 1c of its own.
+# A file's URN is ``urn:sha1:`` and its SHA-1 in 32 base-32 characters. It is sent in
+# the extensions of a hit or query, which are separated by 0x1c bytes; one of them may
+# be a GGEP block, which can itself contain 0x1c.
 # Source: G. Mohr, "Hash/URN Gnutella Extensions (HUGE) v0.93", 2002.
 
 PREFIX = b"urn:sha1:"
@@ -151,11 +149,11 @@ PREFIX = b"urn:sha1:"
 SHA1_BYTES = 20
 
 MAX_PARTS = 32
-"""Extensions read of one field."""
+"""Maximum extensions parsed from one field."""
 
 
 def write_urn(sha1: bytes) -> bytes:
-    """Return the name of a content.
+    """Return the URN of a SHA-1 digest.
 
     Examples
     --------
@@ -166,7 +164,7 @@ def write_urn(sha1: bytes) -> bytes:
 
 
 def read_urn(text: bytes) -> bytes | None:
-    """Return the SHA-1 in a name, in letters of any case; None if it has none."""
+    """Return the SHA-1 in a URN, ignoring case; None if it is not a SHA-1 URN."""
     if text[: len(PREFIX)].lower() != PREFIX:
         return None
     try:
@@ -177,9 +175,9 @@ def read_urn(text: bytes) -> bytes | None:
 
 
 def read_parts(field: bytes) -> tuple[list[bytes], dict[str, bytes]]:
-    """Return the extensions of a field: those that are text, and those of GGEP.
+    """Split an extension field into its text extensions and its GGEP extensions.
 
-    Raises `RemoteProtocolError` if one is a bomb.
+    Raises `RemoteProtocolError` if a GGEP block exceeds the limits.
     """
     texts: list[bytes] = []
     named: dict[str, bytes] = {}
@@ -197,22 +195,22 @@ def read_parts(field: bytes) -> tuple[list[bytes], dict[str, bytes]]:
 
 
 def sha1_of(field: bytes) -> bytes:
-    """Return the SHA-1 that a field names; empty if it names none."""
+    """Return the SHA-1 in an extension field; empty if there is none."""
     if b"urn:" not in field.lower():
         return b""
     found = (read_urn(text) for text in read_parts(field)[0])
     return next((sha1 for sha1 in found if sha1 is not None), b"")
 
 
-# COBS: bytes without zeros, for where a zero ends a text.
+# COBS: an encoding without zero bytes, for fields that a zero would terminate.
 #
-# Each run of bytes without a zero follows its length plus one; a run of 254 says that
-# no zero came after it. Source: S. Cheshire and M. Baker, "Consistent Overhead Byte
+# Each run of nonzero bytes is prefixed with its length plus one; a run of 254 implies
+# no zero after it. Source: S. Cheshire and M. Baker, "Consistent Overhead Byte
 # Stuffing", SIGCOMM 1997.
 
 
 def pack_cobs(data: bytes) -> bytes:
-    r"""Return `data` without zeros, up to one byte longer for each 254.
+    r"""COBS-encode `data`, adding up to one byte for every 254.
 
     Examples
     --------
@@ -229,9 +227,9 @@ def pack_cobs(data: bytes) -> bytes:
 
 
 def unpack_cobs(packed: bytes) -> bytes:
-    """Return what `pack_cobs` was given.
+    """Decode COBS-encoded data.
 
-    Raises `ValueError` if a run is longer than what is left, or has no length.
+    Raises `ValueError` if a run length is zero or exceeds the remaining data.
     """
     data, at = bytearray(), 0
     while at < len(packed):
@@ -247,19 +245,19 @@ def unpack_cobs(packed: bytes) -> bytes:
 
 
 MAX_TTL = 7
-"""What TTL and hops may add up to; the network's horizon (0.6, section 2.2)."""
+"""Maximum sum of TTL and hops: the network's horizon (0.6, section 2.2)."""
 
 
 class Descriptor(Message, frozen=True, kw_only=True, gc=False):
-    """What has the header of 23 bytes."""
+    """The base class of messages with the 23-byte descriptor header."""
 
-    guid: bytes  # 16 bytes that name a question; its answers carry the same
+    guid: bytes  # 16-byte message id; responses repeat their request's
     ttl: int = 1  # links it may still cross, this one included; 0 to 255
     hops: int = 0  # links it has crossed before this one; 0 to 255
 
 
 class Ping(Descriptor, frozen=True, kw_only=True, gc=False):
-    """A question: who is there. `ext` is a GGEP block, or nothing."""
+    """A probe that discovers servents; `ext` is a GGEP block, or empty."""
 
     ext: bytes = b""
 
@@ -274,14 +272,14 @@ class Pong(Descriptor, frozen=True, kw_only=True, gc=False):
 
 
 class Bye(Descriptor, frozen=True, kw_only=True, gc=False):
-    """The last message on a link: a code as in HTTP, and a sentence."""
+    """The last message on a link: an HTTP-style code and a reason."""
 
     code: int = 200
     reason: str = ""
 
 
 class Push(Descriptor, frozen=True, kw_only=True, gc=False):
-    """To a servent behind a firewall: connect to `address` and offer your file."""
+    """A request that a firewalled servent connect to `address` to upload a file."""
 
     servent: bytes
     index: int
@@ -290,16 +288,16 @@ class Push(Descriptor, frozen=True, kw_only=True, gc=False):
 
 
 class Query(Descriptor, frozen=True, kw_only=True, gc=False):
-    """A question: who shares a file whose name has all of these words."""
+    """A search for files whose names contain all words of `text`."""
 
-    text: str  # the words
-    # With bit 15 set, what the asker can do; once the least speed of an answer
+    text: str  # the search keywords
+    # Capability flags if bit 15 is set; originally the minimum speed of a responder
     flags: int = 0x8000
-    ext: bytes = b""  # HUGE and GGEP extensions, as they stand on the wire
+    ext: bytes = b""  # raw HUGE and GGEP extensions
 
 
 class Result(msgspec.Struct, frozen=True, gc=False):
-    """One file of a `QueryHit`: its number and length at its servent, its name."""
+    """One file in a `QueryHit`: its index at the servent, its size and its name."""
 
     index: int
     size_bytes: int
@@ -310,11 +308,11 @@ class Result(msgspec.Struct, frozen=True, gc=False):
 class QueryHit(Descriptor, frozen=True, kw_only=True, gc=False):
     """The files of one servent that match a query of the same `guid`."""
 
-    address: Address  # where the files are fetched
+    address: Address  # where the files can be downloaded
     results: tuple[Result, ...]  # 1 to 255 files
     servent: bytes  # the servent's own id, which a `Push` names
-    speed: int = 1000  # of its line in kbit/s, as it says
-    # What stands between the results and the servent's id: vendor and flags
+    speed: int = 1000  # its advertised link speed in kbit/s
+    # The bytes between the results and the servent id: vendor code and flags
     trailer: bytes = b""
 
 
@@ -322,16 +320,16 @@ PLAIN_PATCH, DEFLATED = 0, 1
 
 
 class RouteReset(Descriptor, frozen=True, kw_only=True, gc=False):
-    """What follows is about a new table of `entries` slots, all of them empty."""
+    """The QRP reset message: starts a new, empty table of `entries` slots."""
 
     entries: int = 1 << BITS
     infinity: int = INFINITY
 
 
 class RoutePatch(Descriptor, frozen=True, kw_only=True, gc=False):
-    """One piece of a patch."""
+    """The QRP patch message: one piece of a table update."""
 
-    # Which piece this is, from 1, and how many there are; 1 to 255
+    # This piece's sequence number, from 1, and the number of pieces; 1 to 255
     number: int = 1
     pieces: int = 1
     packing: int = DEFLATED  # 0 for plain, 1 for deflated
@@ -340,38 +338,38 @@ class RoutePatch(Descriptor, frozen=True, kw_only=True, gc=False):
 
 
 class Vendor(Descriptor, frozen=True, kw_only=True, gc=False):
-    """What one vendor's servents tell each other; others skip it."""
+    """A vendor-specific message, which other servents ignore."""
 
-    vendor: bytes  # the vendor's four letters
-    # Which of its messages this is; 0 to 65,535
+    vendor: bytes  # the four-letter vendor code
+    # The vendor's message type; 0 to 65,535
     selector: int
     version: int = 1
-    data: bytes = b""  # what it says
-    # Whether all vendors have agreed on it (type 0x32, else 0x31)
+    data: bytes = b""  # the payload
+    # Whether it is a standardized vendor message (type 0x32, else 0x31)
     is_standard: bool = False
 
 
 class Other(Descriptor, frozen=True, kw_only=True, gc=False):
-    """A message of another type: a vendor's, or one of a later version."""
+    """A message of an unknown type, such as one from a later protocol version."""
 
     kind: int
     payload: bytes = b""
 
 
 class Hit(NamedTuple):
-    """A file that was found, and how far away."""
+    """A search result: a file, its servent, and the distance in hops."""
 
-    name: str  # what it is called there
-    size_bytes: int  # its length
-    number: int  # its number at its servent
-    address: Address  # where it is fetched
+    name: str  # the file name at the servent
+    size_bytes: int  # the file size
+    number: int  # the file index at the servent
+    address: Address  # where it can be downloaded
     servent: bytes  # the servent's id, for a `Push`
-    hops: int  # links between here and there, by the way that the question went
-    # The SHA-1 of its content, as its servent says; empty if it does not
+    hops: int  # the length of the query's path to the servent
+    # The SHA-1 that the servent reported; empty if it reported none
     sha1: bytes = b""
 
 
-# Ids: 16 bytes that name a servent or a question.
+# GUIDs: 16 bytes that identify a servent or a message.
 
 GUID_BYTES = 16
 
@@ -380,9 +378,9 @@ def new_guid(rng: Rng) -> bytes:
     return _marked(rng.randbytes(GUID_BYTES))
 
 
-@lru_cache(1 << 14)  # whoever looks at an overlay asks for the id of each neighbor
+@lru_cache(1 << 14)  # observers of the overlay need each neighbor's id
 def servent_guid(address: Address) -> bytes:
-    """Return the id of the servent at an address: who knows the one knows the other."""
+    """Return a servent's GUID, which is derived from its address."""
     return _marked(sha1(format_address(address).encode()).digest()[:GUID_BYTES])
 
 
@@ -392,34 +390,33 @@ def _marked(guid: bytes) -> bytes:
 
 
 VENDOR = b"P2PK"
-"""The four letters of our servents."""
+"""The vendor code of p2pkit servents."""
 
 
 def say(guid: bytes, selector: int, data: bytes) -> Vendor:
-    """Return a message that only servents of ours understand."""
+    """Build a p2pkit vendor message."""
     return Vendor(guid=guid, vendor=VENDOR, selector=selector, version=1, data=data)
 
 
-# Travel: how far a message may go, and what a link does to its header.
+# TTL and hops: how far a message may travel, and how forwarding changes its header.
 
 MAX_CLAIMED_TTL = 15
-"""A greater TTL is no mistake; a lesser one is cut to what is allowed."""
+"""Maximum plausible TTL; a higher one is rejected, a lower one is only clamped."""
 
 D = TypeVar("D", bound=Descriptor)
 
 
 def travelled(message: D) -> D:
-    """Return a message as it goes on: one link less to go, one more behind."""
+    """Return a message as forwarded: its TTL decremented and its hops incremented."""
     return msgspec.structs.replace(
         message, ttl=max(message.ttl - 1, 0), hops=message.hops + 1
     )
 
 
 def within(message: D, most: int) -> D:
-    """Return a message whose TTL and hops add up to no more than `most`.
+    """Return a message with its TTL clamped so that TTL plus hops is at most `most`.
 
-    Raises `RemoteProtocolError` if it has come further than that, or claims a TTL that
-    no servent gives.
+    Raises `RemoteProtocolError` if it is beyond that limit or its TTL is implausible.
     """
     left = most - message.hops
     if left < 1:

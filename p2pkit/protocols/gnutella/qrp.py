@@ -11,11 +11,11 @@ Read next: ``query_table.py``, ``query_tables.py``.
 from __future__ import annotations
 
 MULTIPLIER = 0x4F1BBCDC
-"""2**32 times a quarter of (sqrt(5) - 1): a multiplier of the golden ratio."""
+"""2**32 times (sqrt(5) - 1) / 4: the golden-ratio constant of the QRP hash."""
 
 WORDS_ENOUGH = 2, 3
-"""With three words and more, two thirds of them must be in a table: others leave out
-what is short or frequent. This is practice; the paper wants all."""
+"""The fraction of words that must match in a query of three or more, since servents
+omit short or frequent words. This is common practice; the paper requires all."""
 
 
 def word_slot(word: str, bits: int) -> int:
@@ -40,7 +40,7 @@ def word_slot(word: str, bits: int) -> int:
 
 
 def words_needed(words: int) -> int:
-    """Return how many of a question's words a table must have.
+    """Return how many of a query's words a table must contain to match.
 
     Examples
     --------

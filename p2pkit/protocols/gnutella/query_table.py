@@ -1,8 +1,9 @@
-"""Query table: which slots are filled, and what has changed since it was last sent.
+"""The query routing table: a set of filled slots, and the patches that update it.
 
-What is sent is a patch: for each slot of the table by how much its number changes.
-Numbers once were distances in hops, with `infinity` for "nowhere"; today a slot is
-filled or not, so a patch lowers what becomes filled and raises what becomes empty.
+A patch gives the change of each slot's value. Values were originally distances in hops,
+with `infinity` for "no match"; today a slot is only filled or empty, so a patch lowers
+the slots that become filled and raises those that become empty.
+
 Read first: ``qrp.py``. Read next: ``query_tables.py``.
 """
 
@@ -15,19 +16,19 @@ from p2pkit.core import RemoteProtocolError
 from p2pkit.protocols.gnutella.qrp import word_slot, words_needed
 
 BITS = 16
-"""Of our own tables: 65,536 slots, what servents have agreed on."""
+"""Log2 of the size of our tables: 65,536 slots, the customary size."""
 
 MIN_BITS, MAX_BITS = 3, 20
-"""Of the tables that are taken; the largest takes 128 KiB."""
+"""The range of accepted table sizes, as log2; the largest needs 128 KiB."""
 
 INFINITY = 7
-"""The number of an empty slot of ours; a filled one has 1."""
+"""The value of an empty slot in our tables; a filled slot has 1."""
 
 _CHANGED = re.compile(rb"[^\0]", re.DOTALL)
 
 
 class QueryTable:
-    """A set of slots.
+    """A QRP table: a bitmap with one slot filled for each hashed keyword.
 
     Parameters
     ----------
@@ -81,9 +82,9 @@ class QueryTable:
         ]
 
     def patch_from(self, before: QueryTable) -> bytes:
-        """Return the patch that makes this table of `before`: 4 bits for each slot.
+        """Return the patch, 4 bits per slot, that turns `before` into this table.
 
-        Empty if nothing has changed.
+        The patch is empty if nothing has changed.
         """
         changed = _number(self._filled) ^ _number(before._filled)
         if not changed:
@@ -98,15 +99,15 @@ class QueryTable:
         return bytes(patch)
 
     def apply(self, patch: bytes, entry_bits: int) -> None:
-        """Change the table by a patch of 4 or 8 bits for each slot.
+        """Apply a patch of 4 or 8 bits per slot.
 
-        A number that is lowered is that of a filled slot, one that is raised that of
-        an empty one. Of a patch that is shorter than the table the rest is no change.
+        A negative entry fills its slot and a positive one empties it. Slots beyond the
+        end of a short patch are unchanged.
 
         Raises
         ------
         RemoteProtocolError
-            If it is longer than the table, or its numbers have another size.
+            If the patch is longer than the table, or `entry_bits` is not 4 or 8.
         """
         if entry_bits not in (4, 8):
             raise RemoteProtocolError("entries of other bits")

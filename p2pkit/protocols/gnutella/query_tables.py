@@ -28,7 +28,7 @@ from p2pkit.protocols.gnutella.query_table import MAX_BITS, MIN_BITS, QueryTable
 
 
 class QueryTables:
-    """What peers may have, and what they know of us."""
+    """The QRP tables received from peers, and the table last sent to each."""
 
     def __init__(
         self, ctx: BothContext, table_s: float, library: Library, election: Election
@@ -61,7 +61,7 @@ class QueryTables:
             self.on_change()
 
     def on_change(self) -> None:
-        """Hear that our own table may have changed, and tell in a while."""
+        """Schedule a batched update, because our table may have changed."""
         if self._timer is None:
             self._timer = self.ctx.after(self.table_s, self._on_settled)
 
@@ -69,7 +69,7 @@ class QueryTables:
         """Whether a peer, or a leaf of it, may have a file with these words."""
         incoming = self._theirs.get(link)
         if incoming is None or incoming.table is None:
-            # Who sends tables and has not yet, has nothing yet.
+            # A peer that supports QRP matches nothing until its table arrives.
             return not link.has_table
         return incoming.table.may_have(words)
 
@@ -101,18 +101,17 @@ class QueryTables:
 
 
 class IncomingTable:
-    """The table of one peer, as its messages make it."""
+    """A peer's QRP table, assembled from its reset and patch messages."""
 
     def __init__(self) -> None:
-        self.table: QueryTable | None = None  # until it has said how large it is
+        self.table: QueryTable | None = None  # None until the first reset
         self._pieces: list[bytes] = []
         self._shape: tuple[int, int, int] | None = None
 
     def on_reset(self, message: RouteReset) -> None:
-        """Begin anew.
+        """Start a new, empty table.
 
-        Raises `RemoteProtocolError` if the table is no power of two, or larger than
-        those that are taken.
+        Raises `RemoteProtocolError` if its size is not a power of two or out of range.
         """
         self._pieces.clear()
         bits = message.entries.bit_length() - 1
@@ -121,10 +120,9 @@ class IncomingTable:
         self.table = QueryTable(bits)
 
     def on_patch(self, message: RoutePatch) -> bool:
-        """Keep a piece; return whether it was the last, and the table has changed.
+        """Buffer a piece; after the last one, apply the patch and return True.
 
-        Raises `RemoteProtocolError` if a piece is missing or too long, or all of them
-        make no patch.
+        Raises `RemoteProtocolError` if a piece is missing or the patch is invalid.
         """
         table, shape = self.table, (message.pieces, message.packing, message.entry_bits)
         if message.number == 1:
@@ -162,11 +160,11 @@ def _inflate(data: bytes, most_bytes: int) -> bytes:
 
 
 PIECE_BYTES = 4096
-"""Longest piece that we send; 255 of them are more than any table needs."""
+"""Maximum size of a piece that we send; 255 pieces suffice for any table."""
 
 
 def patches(guid: bytes, patch: bytes) -> Iterator[RoutePatch]:
-    """Yield the messages that bring a patch of 4 bits a slot."""
+    """Compress a patch of 4 bits per slot and yield it as `RoutePatch` messages."""
     packed = zlib.compress(patch, 9)
     pieces = [
         packed[at : at + PIECE_BYTES] for at in range(0, len(packed), PIECE_BYTES)

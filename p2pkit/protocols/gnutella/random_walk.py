@@ -1,9 +1,10 @@
 """Random walks: a few walkers search, instead of a flood to all nodes.
 
-What it shows: a walker costs one message a step, so what is found soon is cheap; k
-walkers take as many messages as one, in a k-th of the time. They are called off when
-enough was found: every few steps each checks with the originator, by a direct datagram,
-whether to continue. That costs two more messages each time, counted as `Vendor`.
+What it shows: a walker costs one message a step, so popular files are cheap; k
+walkers take as many messages as one, in a k-th of the time. They are stopped once
+the search is done: every few steps each checks with the originator, by a direct
+datagram, whether to continue. That costs two more messages each time, counted as
+`Vendor`.
 
 A walker is a query with TTL 1, which each servent reissues. A servent that does not
 know the extension answers, and the walk ends there.
@@ -31,24 +32,24 @@ if TYPE_CHECKING:
 
 Steps = Annotated[int, Meta(ge=1, le=1_000_000)]
 Often = Annotated[int, Meta(ge=1, le=64)]
-"""No walker goes further without a word from home: else one message could make many."""
+"""Steps between checks; bounded, or one message could trigger very many."""
 
 Bias = Annotated[float, Meta(ge=0.0, le=16.0)]
 
 
 class Walker(Course, frozen=True):
-    """One of the walkers of a search, on its way."""
+    """The state of one walker, carried in its query."""
 
-    home: Address  # who asked, and is asked whether to go on
-    # Which of the search's walkers it is, from 0
+    home: Address  # the originator, which answers the checks
+    # The walker's index within its search, from 0
     number: Annotated[int, Meta(ge=0, le=1023)]
-    steps: Steps  # links it has crossed, with the one it comes by
-    most: Steps  # steps it may take
-    check_every: Often  # steps between two questions home
+    steps: Steps  # links crossed, including the current one
+    most: Steps  # maximum steps
+    check_every: Often  # steps between checks with the originator
     bias: Bias  # see `RandomWalk`
 
     def relay(self, router: Router, link: Link, query: Query, is_news: bool) -> None:
-        """Take the next step, after asking at home if it is time to."""
+        """Take the next step, after checking with the originator if that is due."""
         if self.steps >= self.most:
             return
         if self.steps % self.check_every:
@@ -57,7 +58,7 @@ class Walker(Course, frozen=True):
             router.checks.ask(query.guid, self, lambda: self.step(router, link, query))
 
     def step(self, router: Router, link: Link, query: Query) -> None:
-        """Go to a random neighbor; straight back only from a dead end."""
+        """Move to a random neighbor, going back only from a dead end."""
         ahead = router.onward(query, link) or [link]
         course = msgspec.structs.replace(self, steps=self.steps + 1)
         ext = router.courses.write(course)
@@ -75,17 +76,17 @@ class Walker(Course, frozen=True):
 class RandomWalk(Rule, frozen=True, kw_only=True):
     """Random walk search: each walker moves to one random neighbor per step."""
 
-    # How many; each begins at a neighbor chosen for itself
+    # The number of walkers; each starts at an independently chosen neighbor
     walkers: Annotated[int, Meta(ge=1, le=1024)] = 16
-    most: Steps = 1024  # steps that each may take
-    check_every: Often = 4  # steps between two questions home (4 in the paper)
-    # A neighbor's chance goes with its number of links to this power: 0 is a plain
-    # walk, 1 prefers large ones, and 16 nearly always takes the largest
+    most: Steps = 1024  # maximum steps per walker
+    check_every: Often = 4  # steps between checks (4 in the paper)
+    # A neighbor is chosen in proportion to its degree to this power: 0 is uniform, 1
+    # favors high degrees, and 16 nearly always picks the highest
     bias: Bias = 0.0
     walk_s: Annotated[float, Meta(gt=0)] = 60.0  # how long the search lasts
 
     def begin(self, router: Router, search: Search) -> None:
-        """Let every walker take its first step."""
+        """Send each walker to its first neighbor."""
         home = router.ctx.me.address
         first = router.make(search, 1)
         neighbors = router.onward(first)
@@ -99,7 +100,7 @@ class RandomWalk(Rule, frozen=True, kw_only=True):
 
 
 def choose(router: Router, links: list[Link], bias: float) -> Link:
-    """Return one of `links` at random, those with more links at their far end more."""
+    """Return a random link, weighted by the peer's degree to the power `bias`."""
     if not bias:
         return router.ctx.rng.choice(links)
     weights = [float(max(1, link.degree)) ** bias for link in links]

@@ -40,11 +40,11 @@ from p2pkit.protocols.gnutella.wire import read_steps, write_trailer
 
 
 class Router:
-    """What one servent does with questions, and with their answers.
+    """Routes the queries and hits of one servent.
 
-    `ctx`, `config`: the node's driver and settings. `links`: returns the open links.
-    `answer`: given a question, returns the hits that we know of. `courses`: which
-    courses a question may take.
+    `ctx` and `config` are the node's driver and settings. `links` returns the open
+    links, `answer` returns the local hits for a query, and `courses` encodes the
+    supported forwarding rules.
     """
 
     def __init__(
@@ -57,17 +57,17 @@ class Router:
     ) -> None:
         self.ctx, self.config = ctx, config
         self.links, self.answer, self.courses = links, answer, courses
-        # A question's id and the stream it came by; None for a question of ours.
+        # The reverse path: each query's incoming stream, or None for our own.
         self.came_by: Recent[bytes, Address | None] = Recent(config.max_routes)
         self._far: Recent[bytes, None] = Recent(config.max_routes)
         self.asked: dict[bytes, Search] = {}
-        # A servent's id and the stream its hits come by, for a push.
+        # The stream on which each servent's hits arrive, for routing a Push.
         self.servents: Recent[bytes, Address] = Recent(config.max_routes)
         self.checks = Checks(ctx, config.check_s, self.asked)
         self.duplicates = 0
 
     def make(self, search: Search, ttl: int, course: Course | None = None) -> Query:
-        """Return a new question of ours; nobody has been asked it yet."""
+        """Create and register a query for a search, without sending it."""
         course = course or self.courses.plain
         ext, ttl = self.courses.write(course), min(ttl, self.config.max_ttl)
         query = Query(guid=new_guid(self.ctx.rng), ttl=ttl, text=search.text, ext=ext)
@@ -78,7 +78,7 @@ class Router:
         return query
 
     def onward(self, query: Query, came_by: Link | None = None) -> list[Link]:
-        """Return whom a question may go to: all, but where it came from."""
+        """Return the links to forward a query on: all but the incoming one."""
         return [link for link in self.links() if link is not came_by]
 
     def send(self, links: Iterable[Link], query: Query) -> None:
@@ -86,12 +86,12 @@ class Router:
             self.ctx.send_stream(link.stream, query)
 
     def forget(self, search: Search) -> None:
-        """Know a search no more; hits that are still under way are let go."""
+        """Forget a finished search; hits that arrive later are dropped."""
         for guid in search.queries:
             self.asked.pop(guid, None)
 
     def on_query(self, link: Link, query: Query) -> None:
-        """Answer a question, if it is news, and pass it on as its course says."""
+        """Answer a query if it is new, and forward it according to its `Course`."""
         course = self.course_of(link, query)
         is_news = query.guid not in self.came_by
         if is_news:
@@ -102,17 +102,17 @@ class Router:
             self.ctx.emit(event)
             self._answer(link, query, course)
         else:
-            self.duplicates += 1  # no offense: other ways lead here as well
+            self.duplicates += 1  # not a violation: the overlay has cycles
         course.relay(self, link, query, is_news)
 
     def course_of(self, link: Link, query: Query) -> Course:
-        """Return how a question that came by `link` is to go on."""
+        """Return the forwarding rule for a query that arrived on `link`."""
         return self.courses.read(query) if query.ext else self.courses.plain
 
     def on_hit(self, link: Link, hit: QueryHit) -> None:
-        """Take a hit that is for us; pass another back the way its question came.
+        """Deliver a hit to our search, or forward it along the reverse path.
 
-        Raises `RemoteProtocolError` if no question of this id came by.
+        Raises `RemoteProtocolError` if no query with its GUID is known.
         """
         if hit.guid not in self.came_by:
             raise RemoteProtocolError("hit for no question")
@@ -138,15 +138,15 @@ class Router:
             self.ctx.send_stream(link.stream, hit)
 
 
-# Search: a question that was asked, until enough answers have come or time is up.
+# Searches: each collects hits until it has enough or times out.
 
 ANSWERED = "answered"
 
 MAX_TEXT_BYTES = 256
-"""Longest text of a question; real servents drop what is longer."""
+"""Maximum length of a query's text; real servents drop longer queries."""
 
 MAX_HITS = 10_000
-"""Files, and answers, that one search takes."""
+"""Maximum files, and maximum QueryHit messages, per search."""
 
 RULES: dict[str, Rule] = {
     "flood": Flood(),
@@ -154,26 +154,26 @@ RULES: dict[str, Rule] = {
     "walk": RandomWalk(walkers=1),
     "walks": RandomWalk(),
 }
-"""Rules by the names that a command line can give."""
+"""The search rules by name, as used on the command line."""
 
 
 class Search(Operation[list[Hit]]):
-    """One search: its questions and what they have found so far.
+    """One search: its queries and the hits received so far.
 
-    `began_s`, `number`: when it began, and which of the servent's it is. `text`: what
-    is looked for. `want`: files that are enough; what comes later is not waited for.
+    `began_s` is its start time and `number` its sequence number at the servent. `text`
+    holds the keywords, and the search ends once it has `want` hits.
     """
 
     def __init__(self, began_s: float, number: int, text: str, want: int) -> None:
         super().__init__("search", number=number, began_s=began_s)
         self.text, self.want = text, want
         self.hits: list[Hit] = []
-        self.queries: list[bytes] = []  # the ids of its questions; a ring asks anew
+        self.queries: list[bytes] = []  # GUIDs; an expanding ring sends several
         self._seen: set[tuple[bytes, int]] = set()
         self._answers: list[Step] = []
 
     def on_hit(self, now_s: float, hit: QueryHit, hops: int) -> None:
-        """Take the files of one servent, `hops` links away."""
+        """Add the results from a servent that is `hops` links away."""
         servent = int.from_bytes(hit.servent, "big")
         self._answers.append(Step(servent, hops, self.began_s, now_s, ANSWERED))
         for result in hit.results:
@@ -192,7 +192,7 @@ class Search(Operation[list[Hit]]):
 
 
 class Searches:
-    """The searches of one servent that are under way."""
+    """The active searches of one servent."""
 
     def __init__(
         self, ctx: BothContext, config: GnutellaConfig, router: Router
@@ -202,9 +202,9 @@ class Searches:
         self._timers: dict[Search, Timer] = {}
 
     def begin(self, text: str, rule: Rule, want: int) -> Search:
-        """Ask a question by a rule.
+        """Start a search with the given rule.
 
-        Raises `LocalProtocolError` if no question can have this text.
+        Raises `LocalProtocolError` if the text is too long or contains a zero byte.
         """
         if len(text.encode()) > MAX_TEXT_BYTES or "\0" in text:
             reason = f"a question has up to {MAX_TEXT_BYTES} bytes and no zero among "
@@ -229,10 +229,9 @@ class Searches:
 
 
 def rule_of(rule: Rule | str, ttl: int | None) -> Rule:
-    """Return a rule that was given by itself or by name.
+    """Resolve a rule or a rule's name, and apply `ttl` to it.
 
-    Raises `LocalProtocolError` if there is none of this name, or `ttl` is given for one
-    without.
+    Raises `LocalProtocolError` if the name is unknown or the rule has no TTL to set.
     """
     if isinstance(rule, str):
         if rule not in RULES:

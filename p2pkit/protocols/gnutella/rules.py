@@ -36,14 +36,14 @@ if TYPE_CHECKING:
 
 
 EXTENSION = "P2PK"
-"""The name under which a course rides in a question."""
+"""The name of the GGEP extension that carries a `Course` in a query."""
 
 
 class Rule(Settings, frozen=True, kw_only=True):
-    """How a servent searches; its fields are what can be set about it."""
+    """The originator's side of a search strategy; its fields are its settings."""
 
     def begin(self, router: Router, search: Search) -> None:
-        """Send a question on its way; timers may go on while not `search.done`."""
+        """Send the first query; timers may send more until `search.done`."""
         raise NotImplementedError
 
     def lasts_s(self, config: GnutellaConfig) -> float:
@@ -52,43 +52,43 @@ class Rule(Settings, frozen=True, kw_only=True):
 
 
 class Course(msgspec.Struct, frozen=True, array_like=True, tag=True, gc=False):
-    """How a question is passed on; its fields travel with the question."""
+    """The forwarding rule of a query; its fields travel in the query."""
 
     def relay(self, router: Router, link: Link, query: Query, is_news: bool) -> None:
-        """Pass on a question that came by `link` and has been answered.
+        """Forward a query that arrived on `link` and has been answered locally.
 
         Parameters
         ----------
         router : Router
-            Whom it may go to, and how it gets there.
+            Provides the candidate links and sends the query.
         link : Link
-            Where it came from.
+            The incoming link.
         query : Query
-            The question, as it came.
+            The query as received.
         is_news : bool
-            Whether this servent has not heard it before.
+            Whether this servent sees it for the first time.
         """
         raise NotImplementedError
 
     def crossed(self, query: Query) -> int:
-        """Return how many links a question has crossed when it is heard."""
+        """Return the number of links that a received query has crossed."""
         return query.hops + 1
 
     @property
     def is_far(self) -> bool:
-        """Whether it goes further than TTL allows; its hits go as far back."""
+        """Whether the query, and so its hits, may travel beyond the TTL limit."""
         return False
 
 
 class Courses:
-    """Reads and writes the courses that one class of servents knows.
+    """The codec for the forwarding rules that a servent class supports.
 
     Parameters
     ----------
     plain : Course
-        The course of a question that carries none.
+        The default for a query that carries no rule.
     *kinds : type
-        Those that a question may carry.
+        The `Course` types that a query may carry.
     """
 
     def __init__(self, plain: Course, *kinds: type[Course]) -> None:
@@ -97,18 +97,18 @@ class Courses:
         self._decode = msgspec.msgpack.Decoder(Union[kinds]).decode  # noqa: UP007
 
     def write(self, course: Course) -> bytes:
-        """Return the extension that carries a course."""
+        """Encode a forwarding rule as a GGEP extension."""
         if course == self.plain:
             return b""
         return write_ggep({EXTENSION: self._encode(course)})
 
     def read(self, query: Query) -> Course:
-        """Return the course of a question.
+        """Return the forwarding rule of a query.
 
         Raises
         ------
         RemoteProtocolError
-            If it carries one that cannot be read.
+            If the extension is malformed.
         """
         at = query.ext.find(MAGIC)
         if at < 0:
@@ -123,32 +123,31 @@ class Courses:
         return course  # type: ignore[no-any-return]
 
     def bare(self, query: Query) -> Query:
-        """Return a question without its course, and with all that others have added."""
+        """Strip a query's extensions if they carry one of our forwarding rules."""
         if self.read(query) == self.plain:
             return query
         return msgspec.structs.replace(query, ext=b"")
 
 
-# Checks: walkers far from home ask whether they are still wanted.
+# Checking: walkers ask the originator whether the search is still running.
 #
-# The question is a datagram, straight to whoever began the search, and so is the
-# answer. A walker that gets no answer ends: nobody waits for it. Who is asked about a
-# search that it does not know says no, so nobody gains by naming another as home. Read
-# first: ``random_walk.py``.
+# Request and reply are direct datagrams. A walker that gets no reply stops. A servent
+# that is asked about an unknown search says no, so naming another node as the
+# originator gains an attacker nothing. Read first: ``random_walk.py``.
 
 MAY_I_GO_ON, GO_ON_OR_END = 1, 2
 
 ASKED, ANSWERED = struct.Struct("<H"), struct.Struct("<H?")
 
 MAX_WAITING = 4096
-"""Walkers that wait for word from home; beyond, the oldest ends."""
+"""Maximum walkers awaiting a reply; beyond it the oldest is dropped."""
 
 TRIES = 2
-"""How often a walker asks: a datagram may be lost."""
+"""Maximum attempts per check, since datagrams may be lost."""
 
 
 class Check:
-    """One walker that waits."""
+    """A walker's pending check with its originator."""
 
     def __init__(self, home: Address, go_on: Callable[[], None]) -> None:
         self.home, self.go_on = home, go_on
@@ -157,10 +156,10 @@ class Check:
 
 
 class Checks:
-    """The walkers that wait at one servent.
+    """The pending walker checks at one servent.
 
-    `ctx`: the node's driver. `check_s`: how long an answer may take. `asked`: the
-    searches of this servent, by the id of each of their questions.
+    `ctx` is the node's driver and `check_s` the timeout of a check. `asked` maps the
+    GUID of each of our own queries to its search.
     """
 
     def __init__(
@@ -170,7 +169,7 @@ class Checks:
         self._waiting: Recent[tuple[bytes, int], Check] = Recent(MAX_WAITING)
 
     def ask(self, guid: bytes, walker: Walker, go_on: Callable[[], None]) -> None:
-        """Ask a walker's home, and call `go_on` if it is still wanted."""
+        """Check with a walker's originator, and call `go_on` if it may continue."""
         if walker.home == self.ctx.me.address:
             if self._is_wanted(guid):
                 go_on()
@@ -181,9 +180,9 @@ class Checks:
             self._try(key)
 
     def on_vendor(self, sender: Address, message: Vendor) -> None:
-        """Answer a walker, or hear the answer to one that waits here.
+        """Handle a walker's check request, or the reply to one of ours.
 
-        Raises `RemoteProtocolError` if it is neither.
+        Raises `RemoteProtocolError` if it is malformed or unsolicited.
         """
         try:
             if message.selector == MAY_I_GO_ON:

@@ -50,7 +50,7 @@ class Gnutella(Protocol):
     codec: ClassVar[GnutellaCodec] = GnutellaCodec()
     framing: ClassVar[GnutellaFraming] = GnutellaFraming()
     carrier: ClassVar[str] = "both"
-    topology = None  # it finds the others by itself
+    topology = None  # it discovers peers itself
     courses: ClassVar[Courses] = Courses(Everybody(), Coin, Walker)
     speech_class: ClassVar[type[Speech]] = Speech
     growth_class: ClassVar[type[Growth]] = Growth
@@ -97,7 +97,7 @@ class Gnutella(Protocol):
     def fetch(
         self, hit: Hit, start: int = 0, end: int | None = None
     ) -> Operation[bytes]:
-        """Fetch a file that was found, or its bytes from `start` to before `end`."""
+        """Download the file of a hit, or its byte range ``[start, end)``."""
         return self.downloads.fetch(Hit(*hit), start, end)
 
     def share(self, name: str, data: bytes = b"") -> int:
@@ -112,7 +112,7 @@ class Gnutella(Protocol):
         self.neighborhood.on_change()
 
     def list_files(self) -> list[dict[str, Any]]:
-        """Return what is shared: number, name, length and SHA-1 of each file."""
+        """Return the number, name, size and SHA-1 of each shared file."""
         return [
             {"number": one.number, "name": one.name, "size_bytes": len(one.data),
              "sha1": one.sha1.hex()}
@@ -168,7 +168,7 @@ class Gnutella(Protocol):
         """Load what `save` returned."""
         self.growth.restore(saved)
 
-    # --- One servent: its parts, and which of them hears what.
+    # --- The servent's components, and the dispatch of messages to them.
 
     def __init__(self, ctx: BothContext, config: GnutellaConfig | None = None) -> None:
         self.ctx, self.config = ctx, self.Config.of(config)
@@ -211,11 +211,11 @@ class Gnutella(Protocol):
 
     @staticmethod
     def choose_id(rng: Rng, address: Address, config: GnutellaConfig) -> int:
-        """Return the servent's id, made of its address."""
+        """Return the servent's id, derived from its address."""
         return int.from_bytes(servent_guid(address), "big")
 
     def receive(self, sender: Address, message: Any) -> None:
-        """Handle one datagram: walkers ask whether they are still wanted."""
+        """Handle one datagram: a walker's check or the reply to one."""
         if isinstance(message, m.Vendor):
             self.router.checks.on_vendor(sender, message)
 
@@ -225,7 +225,7 @@ class Gnutella(Protocol):
         if link is None:
             if isinstance(message, Text):
                 self.streams.on_text(stream, message)
-            return  # else it was on its way when we closed
+            return  # otherwise it was in flight when we closed
         link.quiet_rounds = 0
         handler = self.handlers.get(type(message))
         if handler is None:
@@ -256,24 +256,24 @@ class Gnutella(Protocol):
             raise RemoteProtocolError("giv for no push")
 
     def stop(self) -> None:
-        """Say Bye on every link, close every stream, and cancel the timers."""
+        """Send Bye on every link, close every stream, and cancel the timers."""
         parts = (self.upkeep, self.neighborhood, self.router.checks, self.searches)
         for part in (*parts, self.uploads, self.downloads, self.links, self.streams):
             part.stop()
 
 
-# Crawling: a servent is asked who its peers are, and is left at once.
+# Crawling: connect to a servent, get its peer list, and disconnect.
 #
-# That is how the network was mapped: a crawler says so in its handshake, and is told.
+# This is how the network was mapped: a crawler sends a ``Crawler`` handshake header.
 # Source: M. Ripeanu, A. Iamnitchi and I. Foster, "Mapping the Gnutella Network", IEEE
-# Internet Computing 6 (2002), asked with Pings; the header came in the same year.
+# Internet Computing 6 (2002), which used Pings; the header dates from the same year.
 
 MAX_PEERS = 1024
-"""Peers that one servent may name."""
+"""Maximum peers read from one servent's response."""
 
 
 class Crawled(NamedTuple):
-    """What a servent says of itself to a crawler."""
+    """A servent's response to a crawler."""
 
     peers: tuple[Address, ...]
     leaves: tuple[Address, ...]
@@ -282,7 +282,7 @@ class Crawled(NamedTuple):
 
 
 class Crawling:
-    """The servents that are being asked."""
+    """The pending crawl requests of one servent."""
 
     def __init__(
         self, ctx: BothContext, config: GnutellaConfig, streams: Streams
@@ -291,10 +291,9 @@ class Crawling:
         self._asked: dict[Address, Operation[Crawled]] = {}
 
     def crawl(self, peer: Address) -> Operation[Crawled]:
-        """Ask a servent who its peers are.
+        """Ask a servent for its peers.
 
-        Raises `LocalProtocolError` if there is a stream to it already, as to a
-        neighbor.
+        Raises `LocalProtocolError` if we already have a stream to it.
         """
         if not self.streams.dial(peer, self):
             reason = (

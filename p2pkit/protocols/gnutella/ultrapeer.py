@@ -60,11 +60,11 @@ from p2pkit.protocols.gnutella.rules import Courses, Rule
 from p2pkit.protocols.gnutella.servent import Gnutella
 from p2pkit.protocols.gnutella.upkeep import Growth
 
-# Speech of ultrapeers and leaves: roles in a handshake, and who is taken in.
+# The handshake of ultrapeers and leaves: declaring roles and admitting peers.
 #
-# Who dials says what it is, or would be. A leaf takes nobody in; an ultrapeer takes
-# other ultrapeers and leaves, as many as it has places for; a bootstrap node takes
-# nobody, and names ultrapeers to all. Whoever is turned away is told whom to try.
+# The initiator declares its role. A leaf accepts no connections; an ultrapeer accepts
+# ultrapeers and leaves while it has free slots; a bootstrap node accepts none and only
+# refers peers to ultrapeers. Every rejection lists other ultrapeers to try.
 
 SHIELDED = "GNUTELLA/0.6 503 I am a shielded leaf"
 NO_PLACE = "GNUTELLA/0.6 503 No place for a leaf"
@@ -73,7 +73,7 @@ NOT_FOR_LEAVES = "GNUTELLA/0.6 503 I am looking for ultrapeers"
 
 
 class UltrapeerSpeech(Speech):
-    """What a servent with a role says; `election` is set by the node."""
+    """The handshake policy of an ultrapeer or leaf; the node sets `election`."""
 
     config: SupernodesConfig
     election: Election
@@ -82,22 +82,22 @@ class UltrapeerSpeech(Speech):
         is_ultrapeer = self.election.is_ultrapeer
         routing = ("x-query-routing", "0.1"), ("x-ultrapeer-query-routing", "0.1")
         needed: Headers = ()
-        if is_ultrapeer and link.greeting.line:  # an answer, not an offer
+        if is_ultrapeer and link.greeting.line:  # a response, not a request
             needed = (("x-ultrapeer-needed", str(self.election.is_needed)),)
         role = ("x-ultrapeer", str(is_ultrapeer))
         guides = (("x-dynamic-querying", "0.1"),) if is_ultrapeer else ()
-        # Walks of ours weigh by the links there are, and X-Degree says how many may be.
+        # Our biased walks need the actual degree, while X-Degree gives the maximum.
         links = ("x-links", str(self.config.degree))
         return *super().about(link), links, role, *routing, *guides, *needed
 
     def degree(self) -> int:
-        """Return how many ultrapeers there is room for; real leaves ask for 16."""
+        """Return the maximum links to ultrapeers; real leaves require at least 16."""
         if self.election.is_leaf:
             return self.config.ultrapeers_per_leaf
         return self.config.max_links
 
     def objection(self, link: Link, streams: int) -> str:
-        """Note what the peer says of itself; return the line that turns it down."""
+        """Record the peer's role; return the line that rejects it, if any."""
         self._note(link)
         if self.election.role == BOOTSTRAP:
             if link.role == ULTRAPEER and link.is_listening:
@@ -110,28 +110,28 @@ class UltrapeerSpeech(Speech):
         if link.role == LEAF:
             self.election.turned_away += not has_place
             return "" if has_place else NO_PLACE
-        # A leaf whose handshake is under way takes no ultrapeer's place either.
+        # A leaf that is still in its handshake does not use an ultrapeer slot either.
         linked = self.election.links.by_stream.values()
         ultrapeers = streams - sum(one.role == LEAF for one in linked)
         has_room = ultrapeers <= self.config.max_links
-        # Who offers to be an ultrapeer may also become our leaf.
+        # A peer that offers to be an ultrapeer may become our leaf instead.
         may_yield = link.role == ULTRAPEER and not self.election.is_needed
         return "" if has_room or (may_yield and has_place) else BUSY
 
     def second_thoughts(self, link: Link) -> str:
-        """Note what the peer has answered; return the line that turns that down."""
+        """Record the responder's role; return the line that rejects it, if any."""
         self._note(link)
         if link.role == LEAF or (link.role == "stream" and self.election.is_leaf):
             return NOT_FOR_LEAVES
         return ""
 
     def conclusion(self, link: Link) -> Headers:
-        """Return what has changed since we made the offer: our role, perhaps."""
+        """Step down to leaf if no ultrapeer is needed, and announce the new role."""
         self.election.hear_need(link)
         return (("x-ultrapeer", "False"),) if self.election.is_leaf else ()
 
     def tries(self, link: Link) -> Headers:
-        """Return ultrapeers to try: those we know, or those that came by."""
+        """Return the ``X-Try-Ultrapeers`` header."""
         return named("x-try-ultrapeers", self._known(link.peer))
 
     def crawled(self) -> Headers:
@@ -146,7 +146,7 @@ class UltrapeerSpeech(Speech):
         )
 
     def _known(self, but: Address) -> list[Address]:
-        """Return some ultrapeers, as many as one header names."""
+        """Return a random sample of known ultrapeers, enough for one header."""
         known = list(self.election.named) or self.hosts.known()
         if self.election.is_ultrapeer:
             linked = (one for one in self.links() if one.role == ULTRAPEER)
@@ -159,24 +159,24 @@ class UltrapeerSpeech(Speech):
         link.has_table = bool(link.greeting.header("x-query-routing"))
 
 
-# Growth of ultrapeers and leaves: whom they look for, and what they do without them.
+# How ultrapeers and leaves find ultrapeers to connect to.
 #
-# A servent follows the names it is given until it has its links. It tries each of them
-# once and then waits for the next upkeep. Who finds no ultrapeer at all becomes one, if
-# it is able. A leaf whose ultrapeer dies has others, and looks for another at once.
+# A servent follows referrals until it has enough links, trying each address once per
+# maintenance round. A capable servent that finds no ultrapeer becomes one. A leaf that
+# loses an ultrapeer still has others, and looks for a replacement at once.
 
 NOBODY_HAS_ROOM = "no ultrapeer has a place for a leaf"
 ASKED = "an ultrapeer has turned leaves away and asked for help"
 
 SERVE = 6
-"""The message of ours with which it asks; others have none for that."""
+"""The p2pkit vendor message that asks a leaf to become an ultrapeer."""
 
 MAX_TRIED = 400
-"""Addresses that are not tried twice in one round of upkeep."""
+"""Maximum addresses remembered as already tried in one maintenance round."""
 
 
 class UltrapeerGrowth(Growth):
-    """Keeps up the links to ultrapeers; `election` is set by the node."""
+    """Maintains the links to ultrapeers; the node sets `election`."""
 
     config: SupernodesConfig
     election: Election
@@ -188,7 +188,7 @@ class UltrapeerGrowth(Growth):
         self._tried: Recent[Address, None] = Recent(MAX_TRIED)
 
     def join(self, contacts: Sequence[Address]) -> Operation[int]:
-        """Look for ultrapeers among these and those they name."""
+        """Look for ultrapeers among the contacts and their referrals."""
         self._tried.clear()
         self.election.since_s = self.ctx.now()
         self.election.begin()
@@ -197,7 +197,7 @@ class UltrapeerGrowth(Growth):
         return super().join(contacts)
 
     def grow(self) -> None:
-        """Begin another round: names may be tried again."""
+        """Start a new round, in which all addresses may be tried again."""
         self._tried.clear()
         self._recall()
         self._ask_to_serve()
@@ -205,24 +205,24 @@ class UltrapeerGrowth(Growth):
         self._settle()
 
     def on_up(self, link: Link) -> None:
-        """Hear of a link; who offered to be an ultrapeer may have yielded."""
+        """Handle a new link, whose initiator may have stepped down to a leaf."""
         if not link.ours and link.greeting.header("x-ultrapeer").lower() == "false":
             link.role = LEAF
         if link.role == LEAF:
-            self.hosts.forget(link.peer)  # nobody is to try it
+            self.hosts.forget(link.peer)  # leaves accept no connections
         if self._is_too_many(link):
             self.links.close(link, 503, "No place")
         else:
             super().on_up(link)
 
     def on_down(self, link: Link) -> None:
-        """Hear that a link is gone, or was refused, and look for another."""
+        """Handle a closed or refused link, and look for a replacement."""
         super().on_down(link)
         self._follow()
         self._settle()
 
     def on_vendor(self, link: Link, message: Vendor) -> bool:
-        """Hear an ultrapeer of ours ask us to serve; return whether it was that."""
+        """Handle a request to become an ultrapeer; return False for other messages."""
         if (message.vendor, message.selector) != (VENDOR, SERVE):
             return False
         if link.role == ULTRAPEER and self.election.promote(ASKED):
@@ -230,7 +230,7 @@ class UltrapeerGrowth(Growth):
         return True
 
     def begin_anew(self, why: str) -> None:
-        """Close all links, for the role has changed, and look for others."""
+        """Close all links after a role change, and look for new ones."""
         for link in list(self.links.by_stream.values()):
             self.links.close(link, 200, why)
         self.grow()
@@ -240,7 +240,7 @@ class UltrapeerGrowth(Growth):
         return self.election.lacking() if self.config.grow else 0
 
     def _follow(self) -> None:
-        """Dial as many as are missing, of those not tried yet."""
+        """Dial one untried address for each missing link."""
         lacking = self.lacking()
         but = self.links.peers() | set(self._tried)
         for peer in self.hosts.pick(self.ctx.rng, lacking, but):
@@ -248,7 +248,7 @@ class UltrapeerGrowth(Growth):
             self.links.dial(peer)
 
     def _settle(self) -> None:
-        """End what waits for links, unless there is somebody left to try."""
+        """Once no address is left to try, promote if needed and end pending joins."""
         undecided = any(not one.is_open for one in self.links.by_stream.values())
         if undecided or self.links.dialing:
             return
@@ -262,7 +262,7 @@ class UltrapeerGrowth(Growth):
         super()._settle()
 
     def _ask_to_serve(self) -> None:
-        """Ask one of our leaves to be an ultrapeer, if others were turned away."""
+        """Ask one of our leaves to become an ultrapeer, if we had to refuse others."""
         leaves = [link for link in self.links.open() if link.role == LEAF]
         if self.election.turned_away and leaves:
             leaf = self.ctx.rng.choice(leaves)
@@ -271,12 +271,12 @@ class UltrapeerGrowth(Growth):
         self.election.turned_away = 0
 
     def _is_too_many(self, link: Link) -> bool:
-        """Whether a link has no place in the roles that its two ends ended with."""
-        if link.role == LEAF:  # some come at once, and some were to be ultrapeers
+        """Return whether a link exceeds the slots for the two ends' final roles."""
+        if link.role == LEAF:  # concurrent handshakes or demotions can overbook
             return self.election.count(LEAF, link) >= self.config.max_leaves
         roles = (ULTRAPEER, "stream")
         others = sum(self.election.count(role, link) for role in roles)
-        if self.election.is_leaf:  # a leaf that is dialed was an ultrapeer just now
+        if self.election.is_leaf:  # if dialed, we were an ultrapeer until just now
             return not link.ours or others >= self.config.ultrapeers_per_leaf
         return not link.ours and others >= self.config.max_links
 
@@ -339,7 +339,7 @@ class Supernodes(Gnutella):
     def take_role(self, role: Role) -> str:
         """Become an ultrapeer, a leaf or a bootstrap node, or enter the election.
 
-        All links are closed, and others looked for; returns the role.
+        Closes all links and looks for new ones; returns the new role.
 
         Raises
         ------
@@ -372,7 +372,7 @@ class Supernodes(Gnutella):
             yield Edge(LEAF, edge.to) if self.election.is_leaf else edge
 
     def inspect(self) -> dict[str, Any]:
-        """Return what `Gnutella.inspect` does, the role, and how many peers of each."""
+        """Return `Gnutella.inspect` plus the role and the number of peers by role."""
         return super().inspect() | {
             "role": self.election.role,
             "leaves": self.election.count(LEAF),

@@ -34,24 +34,24 @@ from p2pkit.protocols.gnutella.links import TWICE, Link, Links, Stage
 from p2pkit.protocols.gnutella.messages import Ping, Pong, new_guid
 
 COURTESY_S = 0.25
-"""How long we wait for a peer that is told to link to us, as we to it."""
+"""How long we wait to be dialed by a peer that was given the same link."""
 
 
 class Growth:
-    """Keeps the number of links up."""
+    """Opens links until the servent has its target degree."""
 
     def __init__(
         self, ctx: BothContext, config: GnutellaConfig, hosts: HostCache, links: Links
     ) -> None:
         self.ctx, self.config, self.hosts, self.links = ctx, config, hosts, links
-        self.told: dict[Address, None] = {}  # whom we were told to link to
-        self._first: tuple[Address, ...] = ()  # whom we knew before all others
-        self._awaited: dict[Address, None] = {}  # who is to dial us
-        # Links that somebody waits for, and whom to tell when they are decided.
+        self.told: dict[Address, None] = {}  # peers of the fixed topology
+        self._first: tuple[Address, ...] = ()  # the bootstrap contacts
+        self._awaited: dict[Address, None] = {}  # peers expected to dial us
+        # Pending joins: the peers still connecting, and the completion callback.
         self._joining: list[tuple[list[Address], Callable[[], None]]] = []
 
     def join(self, contacts: Sequence[Address]) -> Operation[int]:
-        """Link to these; the operation ends when all are decided."""
+        """Connect to these peers; the operation ends when every attempt has ended."""
         operation: Operation[int] = Operation("bootstrap", began_s=self.ctx.now())
         self._first = tuple(contacts)
         if not self.config.grow:
@@ -70,13 +70,13 @@ class Growth:
         return operation
 
     def connect(self, peer: Address) -> Operation[bool]:
-        """Link to a peer; ends with whether it is."""
+        """Connect to a peer; resolves to whether that succeeded."""
         operation: Operation[bool] = Operation("connect", began_s=self.ctx.now())
         self._dial([peer], lambda: operation.finish(self.is_linked(peer)))
         return operation
 
     def disconnect(self, peer: Address) -> bool:
-        """Close the link to a peer, for good; return whether there was one."""
+        """Close the link to a peer permanently; return whether there was one."""
         self.told.pop(peer, None)
         self.hosts.forget(peer)
         links = self.links.to(peer)
@@ -85,12 +85,12 @@ class Growth:
         return bool(links)
 
     def grow(self) -> None:
-        """Dial some of those we have heard of, if links are missing."""
+        """Dial addresses from the host cache if links are missing."""
         self._recall()
         self._dial_some()
 
     def lacking(self) -> int:
-        """Return how many links are missing; none, if it is not to grow."""
+        """Return the number of missing links; 0 if the setting `grow` is off."""
         wanted = self.config.degree if self.config.grow else 0
         return max(0, wanted - len(self.links.peers()))
 
@@ -106,9 +106,9 @@ class Growth:
         if link.is_open:
             self.ctx.emit(Disconnected(link.peer))
         elif link.ours and link.stage is Stage.OPENED:
-            self._dial_some()  # nobody was there, which is one less to try
+            self._dial_some()  # the dial failed, so try another address
         elif link.ours and link.greeting.line == TWICE:
-            self._awaited[link.peer] = None  # its own stream to us is on its way
+            self._awaited[link.peer] = None  # it is dialing us at the same time
             self.ctx.after(self.config.handshake_s, lambda: self._give_up(link.peer))
         self._settle()
 
@@ -131,7 +131,7 @@ class Growth:
         self._settle()
 
     def _await(self, peers: Sequence[Address]) -> None:
-        """Leave it to some peers to dial us: both ends of a given link know of it."""
+        """Wait for some peers to dial us, since both ends know a topology's links."""
         me = turn(self.ctx.me.address)
         late = [one for one in peers if turn(one) < me and not self.links.to(one)]
         self._awaited.update(dict.fromkeys(late))
@@ -146,7 +146,7 @@ class Growth:
             self.ctx.after(COURTESY_S, dial)
 
     def _recall(self) -> None:
-        """Go back to those we were told of, and if nobody is left to who was first."""
+        """Redial the fixed peers, and fall back to the bootstrap contacts if alone."""
         for peer in self.told:
             self.links.dial(peer)
         if not self.hosts and not self.links.peers():
@@ -181,10 +181,10 @@ class Growth:
 
 @lru_cache(1 << 14)
 def turn(address: Address) -> tuple[int, ...]:
-    """Return when it is a servent's turn to dial, of those told of one link.
+    """Return the sort key that decides which end of a fixed link dials first.
 
-    Any order would do. Read from the end, addresses come in the order in which clusters
-    begin with them, so nobody waits for one that begins later.
+    Any order would do. With their octets reversed, addresses sort in the order in which
+    clusters start their nodes, so no node waits for one that starts later.
 
     Examples
     --------
@@ -196,7 +196,7 @@ def turn(address: Address) -> tuple[int, ...]:
 
 
 class Upkeep:
-    """Keeps links alive, and their number up."""
+    """Periodic link maintenance: keep-alive pings and replacing lost links."""
 
     def __init__(
         self,
@@ -212,7 +212,7 @@ class Upkeep:
 
     def start(self) -> None:
         if self._timer is None:
-            # Servents that begin at once need not go on at once.
+            # Jitter, so that servents started together do not stay synchronized.
             wait_s = self.config.upkeep_s * (0.5 + self.ctx.rng.random())
             self._timer = self.ctx.after(wait_s, self._on_upkeep)
 
@@ -243,10 +243,9 @@ class Upkeep:
 
 
 class Pongs:
-    """Answers Pings, sends some, and learns from Pongs.
+    """Sends and answers Pings, and fills the host cache from Pongs.
 
-    `ctx`, `hosts`, `library`: the node's driver, whom it has heard of, and what it
-    shares.
+    `ctx`, `hosts` and `library` are the node's driver, host cache and shared files.
     """
 
     def __init__(self, ctx: BothContext, hosts: HostCache, library: Library) -> None:
@@ -254,14 +253,14 @@ class Pongs:
         self._asked: dict[bytes, Operation[float]] = {}
 
     def ping(self, link: Link, ttl: int) -> bytes:
-        """Ask a peer who is there: itself, and with a TTL of 2 whom it knows."""
+        """Ping a peer; with a TTL of 2, it also returns Pongs from its host cache."""
         guid = new_guid(self.ctx.rng)
         link.pongs_due = min(link.pongs_due, MAX_TRY) + 1 + MAX_TRY * (ttl > 1)
         self.ctx.send_stream(link.stream, Ping(guid=guid, ttl=ttl))
         return guid
 
     def time(self, link: Link, limit_s: float) -> Operation[float]:
-        """Ping a peer; ends with the seconds that its answer took."""
+        """Ping a peer; resolves to the round-trip time in seconds."""
         operation: Operation[float] = Operation("ping", began_s=self.ctx.now())
         guid = self.ping(link, ttl=1)
         self._asked[guid] = operation
@@ -276,7 +275,7 @@ class Pongs:
         return operation
 
     def on_ping(self, link: Link, ping: Ping) -> None:
-        """Answer for ourselves; a Ping that may go on, for some others as well."""
+        """Reply with our own Pong and, if the TTL exceeds 1, with cached ones."""
         files, kbytes = len(self.library), self.library.size_bytes // 1000
         me = self.ctx.me.address
         self.ctx.send_stream(link.stream, _pong(ping, me, 0, files, kbytes))
@@ -286,9 +285,9 @@ class Pongs:
                     self.ctx.send_stream(link.stream, _pong(ping, address, 1, 0, 0))
 
     def on_pong(self, link: Link, pong: Pong) -> None:
-        """Remember a servent.
+        """Add the address in a Pong to the host cache.
 
-        Raises `RemoteProtocolError` if more have come than were asked for.
+        Raises `RemoteProtocolError` if the Pong is unsolicited.
         """
         if not link.pongs_due:
             raise RemoteProtocolError("pong for no ping")

@@ -1,10 +1,10 @@
-"""Wire: the bytes of every message, as Wireshark and real servents read them.
+"""The wire format of all messages, compatible with Wireshark and real servents.
 
-Each begins with 23 bytes: id, type, TTL, hops and the length of its payload. Lengths,
-ports and counts are little-endian, addresses and the flags of a question in network
-order; texts end in a zero. Where a text may be in any code, UTF-8 is written, and what
-is none is read as Latin-1. Source: RFC-Gnutella 0.6, section 2; for tables, C. Rohrs,
-"Query Routing for the Gnutella Network" (2002), section 3.
+Each starts with 23 bytes: GUID, type, TTL, hops and payload length. Lengths, ports and
+counts are little-endian; addresses and query flags are in network order; strings are
+zero-terminated. Text is written as UTF-8, and read as Latin-1 if it is not valid UTF-8.
+Source: RFC-Gnutella 0.6, section 2; for tables, C. Rohrs, "Query Routing for the
+Gnutella Network" (2002), section 3.
 """
 
 from __future__ import annotations
@@ -40,23 +40,23 @@ from p2pkit.protocols.gnutella.messages import (
     write_ggep,
 )
 
-# Text: blocks of lines, which begin every stream, and where each message ends.
+# Text messages: the header blocks with which every stream starts.
 #
-# The handshake and HTTP are blocks of lines that end in an empty one. They are read
-# leniently: names of headers are folded to lower case, lines may end in LF alone, and a
-# line that begins with a blank goes on with the one before. After a handshake each
-# message has its own length. What comes next is told by what has gone over the stream
-# so far, both ways, so every stream has a framing of its own. Source: RFC-Gnutella 0.6,
-# section 2.1, which takes its form from HTTP (RFC 2616, section 4.2).
+# Handshake and HTTP messages are lines that end with an empty line. Parsing is lenient:
+# header names are lowercased, a line may end in a bare LF, and a line that starts with
+# whitespace continues the previous one. After the handshake, messages are
+# length-prefixed. The format depends on the traffic so far in both directions, so each
+# stream has its own framing. Source: RFC-Gnutella 0.6, section 2.1, which follows HTTP
+# (RFC 2616, section 4.2).
 
 BARE = "GNUTELLA CONNECT/0.4", "GNUTELLA OK", "GIV "
-"""Lines that stand alone, and end as on a Unix system."""
+"""First lines that have no headers and end in LF rather than CRLF."""
 
 MAX_HEADERS = 64
-"""Lines of a block at most; real servents send about twenty."""
+"""Maximum header lines per block; real servents send about twenty."""
 
 OPENERS = (b"GNUTELLA", b"GET ", b"HEAD ", b"HTTP/", b"GIV ")
-"""How a block may begin."""
+"""The valid prefixes of a text message."""
 
 SPELLED = {
     "ggep": "GGEP",
@@ -64,18 +64,18 @@ SPELLED = {
     "listen-ip": "Listen-IP",
     "x-max-ttl": "X-Max-TTL",
 }
-"""Headers whose customary spelling is not one capital a word."""
+"""Headers whose customary spelling is not title case."""
 
 _EMPTY_LINE = re.compile(rb"\n\r?\n")
 
 
 class Text(Message, frozen=True, gc=False):
-    """One block of text."""
+    """A text message: a first line, headers and an optional body."""
 
     line: str  # the first line, such as ``GNUTELLA CONNECT/0.6``
-    # Names in lower case and values, in order
+    # (lowercase name, value) pairs, in order
     headers: tuple[tuple[str, str], ...] = ()
-    body: bytes = b""  # what follows an answer of HTTP
+    body: bytes = b""  # the body of an HTTP response
 
     def header(self, name: str, default: str = "") -> str:
         """Return the first value of a header, by its name in lower case."""
@@ -86,17 +86,17 @@ class Text(Message, frozen=True, gc=False):
 
 
 class Greeting(Text, frozen=True, gc=False):
-    """A step of the handshake."""
+    """A handshake message."""
 
 
 class Http(Text, frozen=True, gc=False):
-    """A request for a file, its answer, or the offer to be asked for one."""
+    """An HTTP request or response, or the ``GIV`` line that answers a Push."""
 
 
 def read_text(data: bytes) -> Text:
-    """Return the block of text in `data`, with what follows its empty line.
+    """Parse a text message; whatever follows the empty line is its body.
 
-    Raises `RemoteProtocolError` if it has too many lines, or one that is no header.
+    Raises `RemoteProtocolError` if it has too many lines or a malformed header.
     """
     end = end_of_head(data)
     if end < 0:
@@ -107,7 +107,7 @@ def read_text(data: bytes) -> Text:
     return msgspec.structs.replace(text, body=bytes(data[end:]))
 
 
-@lru_cache(8)  # the framing of a stream reads a block, and then its codec does
+@lru_cache(8)  # each block is parsed by the framing, then by the codec
 def _read_head(head: bytes) -> Text:
     first, *lines = read_name(head).split("\n")
     if len(lines) > MAX_HEADERS:
@@ -123,7 +123,7 @@ def _read_head(head: bytes) -> Text:
     return kind(first.strip(), tuple(headers))
 
 
-@lru_cache(256)  # servents say the same of themselves to everybody
+@lru_cache(256)  # servents send the same headers to every peer
 def _read_header(line: str) -> tuple[str, str]:
     name, colon, value = line.partition(":")
     if not colon or not name.strip():
@@ -139,7 +139,7 @@ def write_text(message: Text) -> bytes:
 
 
 def end_of_head(buffer: bytes | bytearray) -> int:
-    """Return where the first empty line of a buffer ends; -1 if it has none yet."""
+    """Return the offset after the first empty line; -1 if there is none yet."""
     found = _EMPTY_LINE.search(buffer)
     return -1 if found is None else found.end()
 
@@ -151,32 +151,32 @@ def _write_header(name: str, value: str) -> str:
 
 
 def read_name(data: bytes) -> str:
-    """Return the text that bytes stand for, in whatever code they are."""
+    """Decode text as UTF-8, falling back to Latin-1."""
     try:
         return data.decode()
     except UnicodeDecodeError:
         return data.decode("latin-1")
 
 
-# Framing: where a message ends, and what follows it.
+# Framing: splitting a stream into messages.
 
 HEADER_BYTES = 23
 
 MAX_PAYLOAD_BYTES = 65_536
-"""Longest payload taken; real servents close at 64 kB too."""
+"""Maximum payload size; real servents also disconnect at 64 kB."""
 
 MAX_HEAD_BYTES = 8_192
-"""Longest block of text taken."""
+"""Maximum size of a header block."""
 
 MAX_BODY_BYTES = 1 << 20
-"""Longest body of an answer of HTTP; who fetches more asks for ranges."""
+"""Maximum HTTP response body; larger files are fetched in ranges."""
 
 ACCEPTED = b"GNUTELLA/0.6 200", b"GNUTELLA OK"
-"""Who has heard one of these, or said the second, hears messages from then on."""
+"""Receiving either line, or sending the second, switches to binary messages."""
 
 
 class GnutellaFraming:
-    """Makes the framings of streams."""
+    """The factory of per-stream framings."""
 
     def start(self) -> GnutellaStream:
         return GnutellaStream()
@@ -185,22 +185,22 @@ class GnutellaFraming:
         return payload
 
     def split(self, buffer: bytearray) -> list[bytes]:
-        """Take the complete messages off the front of what one stream began with."""
+        """Remove and return the complete messages at the start of a new stream."""
         return self.start().split(buffer)
 
 
 class GnutellaStream:
-    """What has gone over one stream, as far as it tells what comes next."""
+    """The framing of one stream, which tracks whether text or binary comes next."""
 
     def __init__(self) -> None:
         self._is_text = True
-        self._requests: deque[bool] = deque()  # of ours: whether a body is to come
+        self._requests: deque[bool] = deque()  # per pending request: has a body?
 
     def start(self) -> GnutellaStream:
         return GnutellaStream()
 
     def wrap(self, payload: bytes) -> bytes:
-        """Return the message as it is, and note what it asks for."""
+        """Return the payload unchanged, noting what response it calls for."""
         if self._is_text:
             if payload.startswith(b"GNUTELLA OK"):
                 self._is_text = False
@@ -209,11 +209,10 @@ class GnutellaStream:
         return payload
 
     def split(self, buffer: bytearray) -> list[bytes]:
-        """Take the complete messages off the front of `buffer`.
+        """Remove and return the complete messages at the front of `buffer`.
 
-        Raises `FrameTooLarge` if the next one announces, or already has, more bytes
-        than are allowed. Raises `RemoteProtocolError` if text is expected, and what
-        comes is none.
+        Raises `FrameTooLarge` if the next message exceeds its size limit, and
+        `RemoteProtocolError` if text is expected and something else arrives.
         """
         found, start = [], 0
         while start < len(buffer):
@@ -229,7 +228,7 @@ class GnutellaStream:
         return found
 
     def _text_length(self, buffer: bytearray, start: int) -> int:
-        """Return how long the next block and its body are; -1 if not all is there."""
+        """Return the length of the next text message; -1 if it is incomplete."""
         head = bytes(buffer[start : start + MAX_HEAD_BYTES + 4])
         if not head.startswith(OPENERS):
             if not any(one.startswith(head) for one in OPENERS):
@@ -241,7 +240,7 @@ class GnutellaStream:
                 reason = f"a block of text without an end in {MAX_HEAD_BYTES} bytes"
                 raise FrameTooLarge(reason)
             return -1
-        text = _read_head(head[:end].rstrip())  # if it cannot be read, the stream ends
+        text = _read_head(head[:end].rstrip())  # a parse error closes the stream
         self._is_text = not head.startswith(ACCEPTED)
         if not head.startswith(b"HTTP/"):
             return end
@@ -265,7 +264,7 @@ class GnutellaStream:
 
 
 def _length(buffer: bytearray, start: int) -> int:
-    """Return how long the next message is; -1 if it is not all there."""
+    """Return the length of the next binary message; -1 if it is incomplete."""
     left = len(buffer) - start
     if left < HEADER_BYTES:
         return -1
@@ -280,10 +279,10 @@ HEADER = struct.Struct("<16sBBBI")
 
 
 class GnutellaCodec:
-    """Turns messages of Gnutella into bytes and back."""
+    """Encodes and decodes Gnutella messages."""
 
     def __init__(self) -> None:
-        # A flood sends one message to many; messages never change.
+        # Cache the last encoding: a flood sends one immutable message to many peers.
         self._last: Any = None
         self._bytes = b""
 
@@ -305,12 +304,12 @@ class GnutellaCodec:
         return self._bytes
 
     def decode(self, data: bytes) -> Message:
-        """Return the message in `data`.
+        """Decode one message.
 
-        Raises `RemoteProtocolError` if the bytes are none of the messages.
+        Raises `RemoteProtocolError` if the data is malformed.
         """
-        # The length of a message is below 2 ** 24, so its last byte is a zero, and a
-        # text has none: an id that begins like a text is no trap.
+        # Payload lengths are below 2 ** 24, so a binary header ends in a zero byte,
+        # which text never contains: a GUID that looks like text is not misread.
         if data[HEADER_BYTES - 1 : HEADER_BYTES] != b"\0":
             if data.startswith(OPENERS):
                 return read_text(data)
@@ -335,7 +334,7 @@ def _kind(message: Vendor | Other) -> int:
     return 0x32 if message.is_standard else 0x31
 
 
-# Payloads: what follows the header of each message.
+# Payloads: the part of each message after the header.
 
 MAX_RESULTS, HIT_HEAD_BYTES = 255, 11
 
@@ -476,7 +475,7 @@ WRITERS: dict[type, tuple[int | None, Callable[[Any], bytes]]] = {
 }
 
 
-# What payloads are made of.
+# Fields shared by several payloads.
 
 
 def write_address(address: Address) -> bytes:
@@ -489,9 +488,9 @@ def capped(number: int) -> int:
 
 
 def read_results(data: bytes, at: int, end: int, most: int) -> tuple[list[Result], int]:
-    """Return up to `most` files that stand between two places, and where they end.
+    """Parse up to `most` results from ``data[at:end]``; also return the end offset.
 
-    Raises `struct.error` or `ValueError` if one breaks off.
+    Raises `struct.error` or `ValueError` if a result is truncated.
     """
     results: list[Result] = []
     while at < end and len(results) < most:
@@ -505,7 +504,7 @@ def read_results(data: bytes, at: int, end: int, most: int) -> tuple[list[Result
 
 
 def write_results(results: Iterable[Result]) -> bytes:
-    """Return files as they stand in a hit: two numbers, a name, extensions."""
+    """Encode the result set of a hit: index, size, name and extensions of each."""
     return b"".join(
         struct.pack("<II", capped(one.index), capped(one.size_bytes))
         + one.name.encode().replace(b"\0", b"")
@@ -516,11 +515,11 @@ def write_results(results: Iterable[Result]) -> bytes:
     )
 
 
-# Trailer: what follows the files of a hit: who made the servent, and its extensions.
+# The QueryHit trailer, after the results: the vendor code and extensions.
 #
-# Four letters name the vendor, two bytes of flags say which others count, and the rest
-# is the vendor's own, or a GGEP block. In ours stands how far away a walk has found
-# something, for its hit comes back further than `hops` may count.
+# It has a four-letter vendor code, two bytes of flags, and then private data or a GGEP
+# block. Ours carries the number of steps that a walker took, because its hit may travel
+# farther than `hops` is allowed to count.
 
 STEPS = "P2PS"
 
@@ -530,13 +529,13 @@ PLAIN = VENDOR + bytes([2, 0, 0])
 
 
 def write_trailer(steps: int) -> bytes:
-    """Return the trailer of a hit that a walk has found after `steps` links."""
+    """Return the trailer of a hit that a walker found after `steps` links."""
     ggep = write_ggep({STEPS: steps.to_bytes(4, "little")})
     return VENDOR + bytes([2, HAS_GGEP, HAS_GGEP]) + ggep
 
 
 def read_steps(trailer: bytes) -> int:
-    """Return after how many links a walk has found something; 0 if it does not say."""
+    """Return the walker's step count in a trailer; 0 if there is none."""
     at = trailer.find(MAGIC, len(VENDOR))
     if at < 0 or not trailer.startswith(VENDOR):
         return 0
