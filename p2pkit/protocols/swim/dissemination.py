@@ -98,9 +98,9 @@ class Queue:
             self._claims.pop(name, None)
 
     def take(self, room_bytes: int, limit: int) -> list[Message]:
-        """Take what fits, least told first; forget what has been told `limit` times.
+        """Take the messages that fit, least sent first; drop each after `limit` sends.
 
-        Among equals the newest goes first.
+        Ties go to the newest.
         """
         taken: list[Message] = []
         queues: tuple[dict[Any, Any], ...] = (self._claims, self._others)

@@ -36,11 +36,11 @@ from p2pkit.protocols.traversal.stun_server import StunServer
 from p2pkit.protocols.traversal.turn import Client, TurnServer
 
 MAX_WAITING, MAX_SEARCHES, MAX_STRAYS = 128, 4096, 256
-"""Messages that wait for one path; paths that are waited for; messages whose sender is
-not known yet."""
+"""Maximum messages queued per path, concurrent path searches, and messages held from
+senders that are not identified yet."""
 
 SUSPECT_S = 0.8
-"""A relayed path is checked when nothing comes back for so long: relays die."""
+"""Seconds without a reply after which a relayed path is rechecked: relays can fail."""
 
 UPKEEP: dict[type, str] = {
     **dict.fromkeys((m.Introduce, m.Introduction, m.Punch), "punching"),
@@ -50,7 +50,7 @@ UPKEEP: dict[type, str] = {
     ),
 }
 PURPOSES = ("direct", "relayed", "no path", *dict.fromkeys(UPKEEP.values()))
-"""A protocol's message counts once, as one of the first three; the rest are ours."""
+"""Traffic categories: the first three for the protocol, the rest for the layer."""
 
 
 class Layer:
@@ -84,7 +84,7 @@ class Layer:
         self.protocol = self.streams.protocol = kind(above, settings)
 
     def send(self, peer: Address, message: Any) -> None:
-        """Send by the path there is; check one that is silent, wait for one long so."""
+        """Send on the known path; recheck an idle one, and queue if it is stale."""
         path = self.paths.to(peer)
         silence = self.paths.silence(path)
         if silence <= 2:
@@ -139,7 +139,7 @@ class Layer:
         ):
             raise RemoteProtocolError("message out of place")
         elif (peer := self.paths.sender(route)) is None:
-            # It overtook its punch, or we were restarted: ask who is there.
+            # It overtook its punch, or we restarted: identify the sender first.
             self.strays.append((route, message))
             self.paths.punch(route)
         else:
@@ -170,7 +170,7 @@ class Layer:
 
 
 def _context(ctx: BindContext, **changes: Any) -> BindContext:
-    """Return a context that sends in another way."""
+    """Return a copy of a context with some methods replaced."""
     names = "me", "rng", "now", "after", "emit", "bind"
     return SimpleNamespace(**{one: getattr(ctx, one) for one in names}, **changes)
 
@@ -186,7 +186,7 @@ NOT_FROM_PEERS = (
 
 
 class Traversing:
-    """What a driver holds: the protocol with all its verbs, but the layer hears."""
+    """The wrapper that a driver runs: the protocol's methods, the layer's `receive`."""
 
     carrier = "datagram"
     _kind: ClassVar[Any]
@@ -200,7 +200,7 @@ class Traversing:
         return getattr(self._layer.protocol, name)
 
     def inspect(self) -> dict[str, Any]:
-        """Return what the protocol tells, and the node's role in getting through."""
+        """Return the protocol's state, and the node's role in NAT traversal."""
         layer = self._layer
         role = "hidden" if m.is_private(layer.ctx.me.address[0]) else "public"
         role = "relay" if layer.turn.allocations else role
@@ -213,7 +213,8 @@ class Traversing:
             layer.streams.close(address)
         layer.relay.release()
 
-    # What ``cluster.routers`` asks; the protocol's own verbs may have any other name.
+    # Called by ``cluster.routers``; prefixed so as not to shadow the protocol's
+    # methods.
 
     def traversal_discover(self, server: Address) -> Operation[Discovered]:
         return Discovery(self._layer.ctx, server).operation
@@ -228,7 +229,7 @@ class Traversing:
         def on_found(search: Operation[bool]) -> None:
             if not search.result:
                 told.finish("none")
-            elif path.is_relayed:  # the relay may only have been faster than the hole
+            elif path.is_relayed:  # the relay may just have been faster than the punch
                 layer.ctx.after(layer.config.punches * layer.config.resend_s, tell)
             else:
                 tell()
@@ -242,7 +243,7 @@ class Traversing:
 
 
 def traversing(kind: Any, config: m.TraversalConfig) -> type[Traversing]:
-    """Return a class that drivers run in place of `kind`, to get through routers."""
+    """Return a class that drivers run in place of `kind`, adding NAT traversal."""
     if not config.rendezvous:
         reason = "nodes behind routers meet at a public one: name it as rendezvous"
         raise LocalProtocolError(reason)

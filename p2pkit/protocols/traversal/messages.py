@@ -1,7 +1,7 @@
-"""What nodes say to find a path to each other, what they report, and their settings.
+"""Messages, events and settings of NAT traversal.
 
-A node's *name* is the address that it listens at. Behind a router that is a private
-address, to which no packet from outside finds its way.
+A node's *name* is its listening address. Behind a NAT that is a private address, which
+is not reachable from outside.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ Number = Annotated[int, Meta(ge=0, le=1 << 62)]
 Challenge = Annotated[bytes, Meta(max_length=8)]
 
 PRIVATE = tuple(map(ip_network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))
-"""RFC 1918."""
+"""The private address ranges of RFC 1918."""
 
 
 @lru_cache(maxsize=65_536)
@@ -46,7 +46,7 @@ def is_private(host: str) -> bool:
 
 
 class Register(Message, frozen=True):
-    """To a rendezvous node: remember from where this came."""
+    """A registration: the rendezvous node records the sender's public address."""
 
     name: Where
 
@@ -60,7 +60,7 @@ class Introduce(Message, frozen=True, omit_defaults=True):
 
     name: Where
     peer: Where
-    relayed: Where | None = None  # an address that a relay has lent to the caller
+    relayed: Where | None = None  # the caller's relayed address, if any
 
 
 class Introduction(Message, frozen=True, omit_defaults=True):
@@ -68,24 +68,24 @@ class Introduction(Message, frozen=True, omit_defaults=True):
     outside: Where
     relayed: Where | None = None
     relays: Annotated[tuple[Where, ...], Meta(max_length=8)] = ()  # reachable nodes
-    changes_ports: bool = False  # one of the two routers does: it may be symmetric
+    changes_ports: bool = False  # one of the two NATs does, so it may be symmetric
 
 
 class Punch(Message, frozen=True, omit_defaults=True):
-    """Opens the sender's router; if it is answered, there is a path."""
+    """A hole-punching packet: opens the sender's NAT; a reply validates the path."""
 
     name: Where
     is_relayed: bool = False  # by the sender's relay
-    challenge: Challenge = b""  # to be sent back
+    challenge: Challenge = b""  # to be echoed
     echo: Challenge = b""  # the challenge that this answers
 
 
 class Segment(Message, frozen=True):
-    """A piece of a stream. The first opens it; without `data` it only acknowledges."""
+    """A stream segment. The first opens the stream; without `data` it is a pure ack."""
 
     stream: Number  # even from the end that opened it, odd from the other
     number: Number
-    ack: Number  # the number that its sender waits for
+    ack: Number  # the next segment number that the sender expects
     data: bytes | None = None
     is_last: bool = False
 
@@ -95,7 +95,7 @@ class StreamReset(Message, frozen=True):
 
 
 class PathFound(Event, frozen=True):
-    """A peer behind a router is reached, in another way than before."""
+    """A new route to a peer behind a NAT was validated."""
 
     peer: Address
     at: Address  # where packets to it go
@@ -103,26 +103,26 @@ class PathFound(Event, frozen=True):
 
 
 class Allocated(Event, frozen=True):
-    """A relay has lent an address to a client."""
+    """A relay allocated an address to a client."""
 
     client: Address
     relayed: Address
 
 
 class TurnConfig(Settings, frozen=True, kw_only=True):
-    """Settings of a server of STUN and TURN."""
+    """Settings of a STUN and TURN server."""
 
-    # Who may use the relay; without them it answers STUN alone
+    # Credentials for the relay; without them the server answers only STUN
     user: str = ""
     password: str = ""
     realm: Annotated[str, Meta(min_length=1, max_length=127)] = "p2pkit"
-    # A second HOST:PORT of this machine, both different from the first, by which
-    # clients test their routers (RFC 5780)
+    # A second HOST:PORT of this machine, differing in both host and port, with which
+    # clients test their NATs (RFC 5780)
     other: str = ""
-    # The host of relayed addresses, where the server listens at 0.0.0.0 or ::
+    # The host of relayed addresses, if the server listens on 0.0.0.0 or ::
     relay_host: str = ""
     max_allocations: Count = 512  # each takes a socket
-    max_peers: Count = 4096  # permissions of one allocation, and as many channels
+    max_peers: Count = 4096  # maximum permissions, and channels, per allocation
 
     def __post_init__(self) -> None:
         if bool(self.user) != bool(self.password):
@@ -136,29 +136,29 @@ class TurnConfig(Settings, frozen=True, kw_only=True):
 class TraversalConfig(TurnConfig, frozen=True, kw_only=True):
     """Settings of the NAT traversal layer."""
 
-    # Nodes meet, and relay for, those who have the same credentials
+    # Nodes connect to, and relay for, only those with the same credentials
     user: str = "p2pkit"
     password: str = "p2pkit"
-    # Public nodes that introduce others; a cluster names its own, up to 128
+    # Public nodes that introduce others; a cluster chooses its own, up to 128
     rendezvous: tuple[Address, ...] = ()
     # Between two keep-alives: a third of the 30 s after which Linux forgets a flow
     keep_alive_s: Seconds = 10.0
     resend_s: Seconds = 0.2  # between two punches
-    # In vain, until a relay is used although both routers keep ports; and as many
-    # follow when a path has become relayed
+    # Failed punches before a relay is used even though both NATs preserve ports; the
+    # same number follows when a path has become relayed
     punches: Count = 4
-    timeout_s: Seconds = 5.0  # until a peer is given up
+    timeout_s: Seconds = 5.0  # until a path search fails
     relays: bool = True  # whether to use them at all
     max_paths: Count = 65_536
 
 
 class LayerCodec:
-    """Three wires on one socket: STUN, the messages above, and a protocol's own.
+    """A codec for STUN, the messages above and the wrapped protocol, on one socket.
 
-    The messages above end with a signature, whose key is made of the password.
+    The messages above end with a MAC whose key is derived from the password.
     """
 
-    MARK = b"\xffNAT"  # no wire of the kit begins so
+    MARK = b"\xffNAT"  # no other wire format in p2pkit has this prefix
     SIGNATURE_BYTES = 8
     max_bytes = StunCodec.max_bytes
     stun = StunCodec()

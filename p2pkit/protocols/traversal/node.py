@@ -1,6 +1,6 @@
-"""A server of STUN and TURN by itself, as ``p2pkit node turn`` runs it.
+"""A standalone STUN and TURN server, as run by ``p2pkit node turn``.
 
-Clients come over UDP or TCP; what is relayed leaves as UDP.
+Clients connect over UDP or TCP; data is relayed to peers over UDP.
 Read first: ``discovery.py``, ``turn.py``.
 """
 
@@ -42,7 +42,7 @@ class Turn(Protocol):
                 "the one to relay at with the setting relay_host"
             )
             raise LocalProtocolError(reason)
-        if self.config.relay_host:  # raises now if it is not ours
+        if self.config.relay_host:  # fails early if it is not a local address
             ctx.bind((self.config.relay_host, 0), lambda *_: None).close()
         if self.config.other:
             self.stun.listen_also(parse_address(self.config.other))

@@ -1,10 +1,10 @@
-"""Paths: the route to each peer, and the handshake that proves it.
+"""Paths: the route to each peer, and the handshake that validates it.
 
-What it shows: a punch that arrives proves one direction alone. So it carries a
-challenge, and a route counts when our own challenge has come back along it: three
-packets convince both ends. A punch is answered where it *came from*, which behind a
-symmetric router is not where the rendezvous node saw its sender. A direct route
-replaces a relayed one, so both ends of a relayed path go on punching.
+What it shows: a punch that arrives proves only one direction. So it carries a
+challenge, and a route is valid once our own challenge is echoed along it: three packets
+validate it for both ends. A punch is answered at its *source address*, which behind a
+symmetric NAT differs from the one that the rendezvous node saw. A direct route replaces
+a relayed one, so both ends of a relayed path keep punching.
 Source: the connectivity checks of ICE, RFC 8445, sections 2.2 and 7.
 Read next: ``turn.py``.
 """
@@ -23,7 +23,7 @@ from p2pkit.protocols.traversal.relayed import TurnClient
 
 
 class Route(NamedTuple):
-    """Where packets to a peer go, and whether by way of our own relay."""
+    """The address to send a peer's packets to, and whether through our own relay."""
 
     address: Address
     by_our_relay: bool = False
@@ -31,7 +31,7 @@ class Route(NamedTuple):
 
 @dataclass(slots=True)
 class Path:
-    """What we know of the way to one peer."""
+    """The current route to one peer, and its liveness."""
 
     route: Route
     is_relayed: bool = False  # by our relay, or by the peer's
@@ -39,7 +39,7 @@ class Path:
     sent_s: float = inf  # of the first message since then
     outside: Address | None = None  # where a rendezvous node saw the peer
     search: Operation[bool] | None = None
-    timer: Timer | None = None  # of the next punch past the relay
+    timer: Timer | None = None  # for the next attempt at a direct route
 
 
 class Paths:
@@ -59,11 +59,11 @@ class Paths:
         return self.known[peer]
 
     def silence(self, path: Path) -> float:
-        """Return for how many keep-alive periods nothing came along a path."""
+        """Return how long a path has been silent, in keep-alive periods."""
         return (self.ctx.now() - path.heard_s) / self.config.keep_alive_s
 
     def sender(self, route: Route) -> Address | None:
-        """Return who is at the end of a route that has just brought something."""
+        """Return the peer behind an incoming route, and mark its path as alive."""
         name = self.names.get(route)
         if name is not None and (path := self.to(name)).route == route:
             path.heard_s, path.sent_s = self.ctx.now(), inf
@@ -76,7 +76,7 @@ class Paths:
         self.put(route, Punch(self.name, route.by_our_relay, self._challenge(route)))
 
     def on_punch(self, route: Route, punch: Punch) -> None:
-        """Answer the peer's challenge; believe its name once it has answered ours."""
+        """Echo the peer's challenge; accept its name once it has echoed ours."""
         ours = self._challenge(route)
         if punch.echo not in (b"", ours):
             raise RemoteProtocolError("answer nobody waits for")
@@ -90,7 +90,7 @@ class Paths:
             self._take(punch.name, route, route.by_our_relay or punch.is_relayed)
 
     def _take(self, peer: Address, route: Route, is_relayed: bool) -> None:
-        """Use a proven route, unless it is relayed and a direct one works."""
+        """Use a validated route, unless it is relayed and a direct one works."""
         path = self.to(peer)
         in_doubt = path.search is not None or self.silence(path) > 1
         if is_relayed and not path.is_relayed and not in_doubt:
@@ -105,7 +105,7 @@ class Paths:
             path.search.finish(True)
 
     def _bypass_relay(self, path: Path, punches: int) -> None:
-        """Punch a few times, then once a keep-alive period while the path is used."""
+        """Try for a direct route a few times, then once per keep-alive period."""
         if path.timer is not None:
             path.timer.cancel()
             path.timer = None
@@ -116,5 +116,5 @@ class Paths:
             path.timer = self.ctx.after(wait_s, again)
 
     def _challenge(self, route: Route) -> bytes:
-        """Like a SYN cookie it needs no table, and is worthless on any other route."""
+        """Return a stateless challenge, like a SYN cookie, valid only on `route`."""
         return blake2s(repr(route).encode(), key=self.secret, digest_size=8).digest()

@@ -1,9 +1,9 @@
-"""Hole punching: two nodes send to each other at once, and each opens its own router.
+"""Hole punching: two nodes send to each other at once, and each opens its own NAT.
 
-What it shows: the first punch dies at the other's router, but leaves a hole in ours, by
-which the other's punch comes in. That may fail where a router changes ports. There the
-caller at once borrows an address from a relay, and has the peer punch at that too.
-Elsewhere a hole is almost sure, so it spares the relay until some punches were in vain.
+What it shows: the first punch is dropped by the peer's NAT, but creates a mapping in
+ours that admits the peer's punch. That may fail if a NAT changes ports; then the caller
+immediately allocates a relayed address, and has the peer punch that too. Otherwise
+punching almost always works, so a relay is used only after some failures.
 Source: Ford, Srisuresh, Kegel, USENIX 2005, sections 3.2 to 3.4; ICE (RFC 8445) tries
 the same three kinds of address.
 Read next: ``paths.py``.
@@ -27,25 +27,25 @@ BACKOFF = 1.3
 
 
 class Search(Operation[bool]):
-    """One attempt to reach a peer; ends with whether there is a path."""
+    """One attempt to reach a peer; resolves to whether a path was found."""
 
     tries = 0
     introductions = 0
     silent = 0  # tries since the last introduction
-    # How far it has come, so that a lost packet does not undo the steps before it
-    offer: tuple[Address, Introduce] | None = None  # of our relay, and through whom
-    candidate: Route | None = None  # by which a punch of the peer came in
+    # Progress so far, so that a lost packet does not undo earlier steps
+    offer: tuple[Address, Introduce] | None = None  # rendezvous node, and relay offer
+    candidate: Route | None = None  # the route on which the peer's punch arrived
 
 
 class Punching:
-    """Finds the paths of one node."""
+    """One node's path searches, by hole punching with a relay as the fallback."""
 
     def __init__(self, paths: Paths) -> None:
         self.ctx, self.config, self.paths = paths.ctx, paths.config, paths
         self.searches: dict[Address, Search] = {}
 
     def find(self, peer: Address) -> Search:
-        """Look for a path, or confirm the one there is."""
+        """Search for a path to `peer`, or revalidate the current one."""
         if peer not in self.searches:
             search = Search("find", began_s=self.ctx.now())
             self.searches[peer] = self.paths.to(peer).search = search
@@ -54,7 +54,7 @@ class Punching:
         return self.searches[peer]
 
     def on_introduction(self, place: Address, message: Introduction) -> None:
-        """Punch; the caller and the called do the same, at about the same time."""
+        """Punch the introduced peer, which does the same at about the same time."""
         self.paths.to(message.peer).outside = message.outside
         self.paths.punch(Route(message.outside))
         if message.relayed is not None:
@@ -72,7 +72,7 @@ class Punching:
     def _try(self, peer: Address, search: Search) -> None:
         if search.done:
             return
-        # At first the route is the peer's name: right if it is public, or in our home.
+        # At first the route is the peer's name, which works if public or on our LAN.
         path = self.paths.to(peer)
         self.paths.punch(path.route)
         if search.tries and path.route.address != peer:
@@ -84,7 +84,7 @@ class Punching:
         unanswered = max(0, search.tries - search.introductions)
         if is_private(peer[0]) and (search.tries or self.paths.silence(path) > 2):
             self._ask_for(peer, unanswered)
-        # Silence may mean overload, which haste would make worse.
+        # Back off: silence may mean overload, which fast retries would worsen.
         wait_s = self.config.resend_s * BACKOFF**search.silent
         search.tries, search.silent = search.tries + 1, search.silent + 1
         left_s = search.began_s + self.config.timeout_s - self.ctx.now()
@@ -105,7 +105,7 @@ class Punching:
                 self.ctx.send(*search.offer)
 
         if self.config.relays and met.relays:
-            # A dead relay costs half the time; who has just answered is surely alive.
+            # A dead relay costs half the timeout; the rendezvous node just replied.
             is_late = self.ctx.now() - search.began_s > self.config.timeout_s / 2
             relays = (place, *met.relays) if is_late else met.relays
             self.paths.relay.expect(met.outside, relays, offer)

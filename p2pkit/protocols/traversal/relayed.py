@@ -1,7 +1,7 @@
-"""The client of a relay: borrow an address, keep it while it is used, give it back.
+"""The TURN client: allocate an address, refresh it while in use, then release it.
 
-What it shows: relays are not appointed. A node that needs one picks any of those that
-were seen to be reachable, and picks another when that one refuses or falls silent.
+What it shows: relays are not preassigned. A node that needs one picks any node known to
+be reachable, and picks another if that one rejects it or times out.
 Source: RFC 8656, sections 7 to 11; RFC 8489, section 9.2.5.
 Read next: ``streams.py``.
 """
@@ -31,14 +31,14 @@ MAX_NONCE_BYTES = 763  # RFC 8489, section 14.10
 MAX_FAILED = 128
 
 PEER_REFUSED = 403, 443, 508
-"""Errors of CreatePermission that say nothing against the allocation."""
+"""CreatePermission errors that concern the peer and leave the allocation valid."""
 
 IDLE_S = 120.0
-"""How long an address is kept without use."""
+"""Idle time after which the allocation is released."""
 
 
 class TurnClient:
-    """At most one allocation, for all peers that need it."""
+    """A TURN client with at most one allocation, shared by all peers."""
 
     def __init__(self, ctx: Context, config: TraversalConfig, codec: Codec) -> None:
         self.ctx, self.config, self.codec = ctx, config, codec
@@ -47,7 +47,7 @@ class TurnClient:
         )
         self.key = stun.long_term_key(config.user, config.realm, config.password)
         self.server: Address | None = None
-        self.address: Address | None = None  # what it has lent us
+        self.address: Address | None = None  # our relayed address
         self.permitted = Recent[str, float](config.max_paths)  # hosts, and since when
         self._nonce, self._used_s = b"", 0.0
         self._failed = Recent[Address, float](MAX_FAILED)  # relays, and when
@@ -57,7 +57,7 @@ class TurnClient:
     def expect(
         self, peer: Address, relays: Sequence[Address], then: Callable[[Address], None]
     ) -> None:
-        """Get an address that `peer` may send to; if that works, `then` is told it."""
+        """Permit `peer` on an allocation; on success, call `then` with its address."""
         self._used_s, is_asked = self.ctx.now(), peer in self._expected
         self._expected.put(peer, then)
         if self.server is None:
@@ -65,7 +65,7 @@ class TurnClient:
             udp = {Attribute.REQUESTED_TRANSPORT: UDP << 24}
             self._ask(stun.Allocate, udp, self._on_allocated)
         elif self.address is not None and not is_asked:
-            self._permit(peer)  # even if it is permitted: this finds a dead relay
+            self._permit(peer)  # even if already permitted: this detects a dead relay
 
     def send(self, peer: Address, message: Any) -> None:
         data = self.codec.encode(message)
@@ -83,12 +83,12 @@ class TurnClient:
         if not answer.error and not answer.is_signed_with(self.key):
             raise RemoteProtocolError("wrong signature")
         if isinstance(answer, stun.Allocate) and not answer.error:
-            answer.address(Attribute.XOR_RELAYED_ADDRESS)  # malformed is as if lost
+            answer.address(Attribute.XOR_RELAYED_ADDRESS)  # raises if malformed
         if pending := self.requests.settle(sender, answer.tid[-4:]):
             pending.on_reply(answer)
 
     def release(self) -> None:
-        """Give the address back, also one of an earlier life; wait for no answer."""
+        """Release the allocation, even one from before a restart, without waiting."""
         if self.server is not None:
             self._ask(stun.Refresh, {Attribute.LIFETIME: 0})
         if self._timer is not None:
@@ -110,7 +110,7 @@ class TurnClient:
             self._permit(peer)
 
     def _refresh_later(self, _: Stun) -> None:
-        # The relay would wait ten minutes, but our own router does not.
+        # The allocation lasts ten minutes, but our NAT mapping expires sooner.
         wait_s = min(self.config.keep_alive_s, LIFETIME_S / 2)
         self._timer = self.ctx.after(wait_s, self._on_timer)
 
@@ -125,7 +125,7 @@ class TurnClient:
             then = self._expected.pop(peer, None)
             if answer.error:
                 self.permitted.pop(peer[0], None)
-                if not self.permitted:  # nobody loses a path if we try another relay
+                if not self.permitted:  # no path is lost by switching relays
                     self._on_failure()
             elif then and self.address:
                 then(self.address)

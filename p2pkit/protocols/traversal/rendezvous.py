@@ -23,22 +23,22 @@ from p2pkit.protocols.traversal.messages import (
 )
 
 MISSED = 3.5
-"""Keep-alive periods of silence after which a node counts as gone."""
+"""Keep-alive periods of silence after which a registration expires."""
 
 RELAYS_KEPT, RELAYS_NAMED = 128, 3
 
 COPIES, PLACES = 3, 8
-"""Rendezvous nodes that a node stays registered at, and that it tries for that."""
+"""How many rendezvous nodes a node stays registered at, and how many it tries."""
 
 
 def meeting_places(name: Address, config: TraversalConfig) -> list[Address]:
-    """Return where to ask for a node, best first; a hash spreads the load."""
+    """Return a node's rendezvous servers, best first; a hash spreads the load."""
     nodes, first = config.rendezvous, crc32(repr(name).encode())
     return [nodes[(first + i) % len(nodes)] for i in range(min(PLACES, len(nodes)))]
 
 
 class Rendezvous:
-    """The side that introduces."""
+    """The rendezvous server: it records registrations and introduces peers."""
 
     def __init__(self, ctx: Context, config: TraversalConfig) -> None:
         self.ctx, self.config = ctx, config
@@ -56,7 +56,7 @@ class Rendezvous:
         if there is None:
             return
         self.ctx.send(there, Introduction(call.name, sender, call.relayed))
-        if call.relayed is None:  # who offers a relay has had this answer
+        if call.relayed is None:  # a caller that offers a relay already has this reply
             relays = self._relays() if sender != call.name else ()
             changes_ports = (sender[1], there[1]) != (call.name[1], call.peer[1])
             answer = Introduction(call.peer, there, None, relays, changes_ports)
@@ -76,7 +76,7 @@ class Rendezvous:
 
 
 class Registration:
-    """The side that wants to be found, at the first of its meeting places that live."""
+    """A node's keep-alive registration at its first live rendezvous servers."""
 
     def __init__(self, ctx: Context, config: TraversalConfig) -> None:
         self.ctx, self.config = ctx, config
@@ -96,7 +96,7 @@ class Registration:
         self.ctx.after(self.config.keep_alive_s, self._keep_alive)
 
     def _ask_again(self) -> None:
-        """At the start, a rendezvous node may not have been listening yet."""
+        """Retry with backoff: at startup a server may not be listening yet."""
         self._register()
         self._wait_s *= 2
         if self.silent and self._wait_s < self.config.keep_alive_s:

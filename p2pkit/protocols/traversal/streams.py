@@ -1,8 +1,8 @@
-"""Streams over datagrams, because a punched hole lets only those through.
+"""Reliable streams over datagrams, since a punched hole passes only UDP.
 
 What it shows: the core of TCP. Segments are numbered and kept until they are
 acknowledged; the window grows while all arrive, and is halved by a loss. BitTorrent
-gets through routers in the same way, with uTP (BEP 29), whose wire this is not.
+traverses NATs the same way with uTP (BEP 29), whose wire format differs.
 Source: RFC 5681 (slow start, fast retransmit), RFC 6582 (partial acknowledgments).
 Read next: ``layer.py``.
 """
@@ -22,11 +22,11 @@ from p2pkit.protocols.traversal.messages import Segment, StreamReset
 SEGMENT_BYTES, MAX_WINDOW = 1200, 64
 
 MIN_RESEND_S, MAX_RESEND_S, IDLE_S, GIVE_UP_S = 0.2, 2.0, 8.0, 30.0
-"""An idle stream sends an empty segment: it keeps the holes open and finds the dead."""
+"""An idle stream sends empty segments, to keep NAT mappings and detect dead peers."""
 
 
 class Stream:
-    """One end; `address` is what the protocol calls it."""
+    """One end of a reliable stream, known to the protocol as `address`."""
 
     def __init__(
         self, owner: Streams, peer: Address, number: int, address: Address
@@ -67,7 +67,7 @@ class Stream:
 
     def _on_ack(self, segment: Segment) -> None:
         if 0 < segment.ack - self.acked <= len(self.flight):
-            if self.acked >= self.recover:  # of a resend nobody knows which arrived
+            if self.acked >= self.recover:  # the ack of a resend is ambiguous (Karn)
                 took_s = self.ctx.now() - self.flight[0][2]
                 self.round_trip_s += (took_s - self.round_trip_s) / 4
             for _ in range(segment.ack - self.acked):
@@ -117,17 +117,18 @@ class Stream:
 
 
 class Streams:
-    """The streams of one node; to its protocol they look like a driver's."""
+    """The streams of one node, offered to its protocol with a driver's interface."""
 
-    protocol: Any  # set once it is made
+    protocol: Any  # set after construction
 
     def __init__(
         self, ctx: Context, kind: Any, put: Callable[[Address, Any], None]
     ) -> None:
         self.ctx, self.put = ctx, put
         self.codec, self.framing = kind.codec, framing_of(kind)
-        self.open: dict[Address, Stream] = {}  # those that the protocol knows
-        self.ends: dict[tuple[Address, int], Stream] = {}  # with those that drain
+        self.open: dict[Address, Stream] = {}  # streams visible to the protocol
+        # Including those still draining
+        self.ends: dict[tuple[Address, int], Stream] = {}
         self._ports = cycle(range(49_152, 65_536))
 
     def connect(self, to: Address) -> None:
@@ -135,7 +136,7 @@ class Streams:
             return
         if len(self.ends) >= MAX_STREAMS:
             self.ctx.after(0.0, lambda: self.protocol.on_closed(to))
-        else:  # a restarted node draws the same numbers again, so the clock has a part
+        else:  # mix in the clock: a restarted node draws the same numbers again
             number = self.ctx.rng.getrandbits(31) ^ int(self.ctx.now() * 1000) % 2**31
             self._add(to, 2 * number, to)
 
@@ -157,7 +158,7 @@ class Streams:
         number = message.stream ^ 1
         stream = self.ends.get((peer, number))
         if isinstance(message, StreamReset):
-            if stream is not None:  # behind what it has still to read
+            if stream is not None:  # after the segments still to be read
                 self.ctx.after(0.0, partial(self.forget, stream))
         elif stream is not None:
             stream.receive(message)
@@ -172,7 +173,7 @@ class Streams:
             self.put(peer, StreamReset(number))
 
     def read(self, stream: Stream, segment: Segment) -> None:
-        """Hand on the next segment's messages; one that is refused costs no other."""
+        """Deliver a segment's messages; a rejected one does not affect the rest."""
         if segment.is_last:
             self.forget(stream)
         if self.open.get(stream.address) is not stream:

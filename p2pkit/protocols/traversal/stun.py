@@ -1,7 +1,7 @@
-"""The wire of STUN and TURN: a header of 20 bytes, then attributes.
+"""The wire format of STUN and TURN: a 20-byte header, then attributes.
 
-What it shows: addresses travel masked by XOR, because some routers rewrite whatever
-looks like their own address; a signature covers all that stands before it.
+What it shows: addresses travel masked by XOR, because some NATs rewrite whatever
+looks like their own address; a signature covers everything that precedes it.
 Source: RFC 8489, sections 5, 9.2.2 and 14; RFC 8656, sections 12.4 and 18.
 Read next: ``discovery.py``.
 """
@@ -23,14 +23,14 @@ COOKIE = bytes.fromhex("2112a442")
 HEADER_BYTES = 20
 
 REQUEST, INDICATION, SUCCESS, ERROR = 0x000, 0x010, 0x100, 0x110
-"""The classes of messages, as their two bits lie in the first field."""
+"""Message classes, as their two bits are placed in the message type field."""
 
 CHANNELS = range(0x4000, 0x8000)
-"""Numbers of channels: RFC 8656 ends at 0x4FFF, clients of RFC 5766 use them all."""
+"""Channel numbers: RFC 8656 ends at 0x4FFF, but RFC 5766 clients use them all."""
 
 
 class Attribute(IntEnum):
-    """Types of attributes; one below 0x8000 must be understood."""
+    """STUN attribute types; those below 0x8000 are comprehension-required."""
 
     MAPPED_ADDRESS = 0x0001
     CHANGE_REQUEST = 0x0003
@@ -78,18 +78,18 @@ REASONS = {
 }  # fmt: skip
 
 Values = Mapping[Attribute, bytes | int | Address]
-"""Attributes to be sent; a number takes four bytes."""
+"""Attributes to send; an integer is encoded in four bytes."""
 
 
 class Stun(Message, frozen=True):
-    """One message; its class in Python is its method."""
+    """A STUN message; its Python subclass gives the STUN method."""
 
     kind: int  # REQUEST, INDICATION, SUCCESS or ERROR
     tid: bytes  # 16 bytes: the cookie, which RFC 3489 lacks, and the transaction id
     attributes: tuple[tuple[int, bytes], ...] = ()
-    key: bytes = b""  # what signs it when it is sent
-    integrity: int = Attribute.MESSAGE_INTEGRITY  # which signature
-    signed: bytes = b""  # of one that came: the bytes that its signature covers
+    key: bytes = b""  # the key to sign it with when sending
+    integrity: int = Attribute.MESSAGE_INTEGRITY  # the signature's attribute type
+    signed: bytes = b""  # if received: the bytes that its signature covers
 
     @classmethod
     def of(cls, kind: int, tid: bytes, values: Values, key: bytes = b"") -> Self:
@@ -113,7 +113,7 @@ class Stun(Message, frozen=True):
         return default if value is None else int.from_bytes(value)
 
     def addresses(self, name: Attribute) -> list[Address]:
-        """Return the addresses of this type, of which there must be one at least."""
+        """Return the addresses in attributes of this type; raise if there are none."""
         values = [value for one, value in self.attributes if one == name]
         shapes = {(one[1:2], len(one)) for one in values}
         if not shapes or shapes - {(b"\1", 8), (b"\2", 20)}:
@@ -126,7 +126,7 @@ class Stun(Message, frozen=True):
 
     @property
     def error(self) -> int:
-        """The code of an error response; 0 of any other message."""
+        """The code of an error response; 0 for any other message."""
         code = self.get(Attribute.ERROR_CODE) or b""
         if self.kind != ERROR:
             return 0
@@ -134,7 +134,7 @@ class Stun(Message, frozen=True):
 
     @property
     def unknown(self) -> bytes:
-        """The types that must be understood and are not, as error 420 lists them."""
+        """The unknown comprehension-required types, encoded for error 420."""
         names = (one for one, _ in self.attributes if one < 0x8000 and one not in KNOWN)
         return b"".join(one.to_bytes(2) for one in names)
 
@@ -144,35 +144,35 @@ class Stun(Message, frozen=True):
 
 
 class Binding(Stun, frozen=True):
-    """Tell me where you see me."""
+    """The Binding method: asks for the client's address as the server sees it."""
 
 
 class Allocate(Stun, frozen=True):
-    """Lend me an address."""
+    """The Allocate method: asks for a relayed address."""
 
 
 class Refresh(Stun, frozen=True):
-    """Keep it longer; with a lifetime of 0, take it back."""
+    """The Refresh method: extends an allocation, or deletes it with lifetime 0."""
 
 
 class SendIndication(Stun, frozen=True):
-    """Send this to a peer."""
+    """A Send indication: data for the relay to forward to a peer."""
 
 
 class DataIndication(Stun, frozen=True):
-    """A peer sent this."""
+    """A Data indication: data that the relay received from a peer."""
 
 
 class CreatePermission(Stun, frozen=True):
-    """Let these hosts through."""
+    """The CreatePermission method: allows hosts to send to the relayed address."""
 
 
 class ChannelBind(Stun, frozen=True):
-    """Call this peer by a number."""
+    """The ChannelBind method: assigns a channel number to a peer."""
 
 
 class ChannelData(Message, frozen=True):
-    """Bytes to or from a peer with a number: a header of 4 bytes instead of 36."""
+    """Data to or from a peer on a channel: a header of 4 bytes instead of 36."""
 
     channel: int
     data: bytes
@@ -190,12 +190,12 @@ def long_term_key(user: str, realm: str, password: str) -> bytes:
 
 
 def is_stun(data: bytes) -> bool:
-    """Tell STUN from another protocol on the same socket."""
+    """Return whether a datagram is STUN rather than another protocol."""
     return data[4:8] == COOKIE and int.from_bytes(data[2:4]) + HEADER_BYTES == len(data)
 
 
 class StunCodec:
-    """Messages to bytes and back."""
+    """The codec for STUN messages and TURN channel data."""
 
     max_bytes = 65_507
 
@@ -229,7 +229,7 @@ class StunCodec:
             if name == Attribute.FINGERPRINT:
                 if end < len(data) or value != _fingerprint(data[:at]):
                     raise RemoteProtocolError("wrong fingerprint")
-            elif not signed:  # anybody may have added what follows a signature
+            elif not signed:  # attributes after the signature are unauthenticated
                 attributes.append((name, value))
                 if name in DIGESTS:
                     integrity, signed = name, _sized(data[:at], 4 + size)
@@ -240,7 +240,7 @@ class StunCodec:
 
 
 class StunFraming:
-    """On a stream each message tells its own length, and is padded to four bytes."""
+    """Stream framing: each message has a length field and is padded to four bytes."""
 
     def start(self) -> Self:
         return self
@@ -284,7 +284,7 @@ def _attribute(name: int, value: bytes) -> bytes:
 
 
 def _sized(data: bytes, more: int) -> bytes:
-    """Return a message whose header already counts `more` bytes that are to follow."""
+    """Set the header's length field, counting `more` bytes that are to follow."""
     return data[:2] + (len(data) - HEADER_BYTES + more).to_bytes(2) + data[4:]
 
 

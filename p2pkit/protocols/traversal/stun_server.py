@@ -31,14 +31,14 @@ OLD_NAMES = (
     Attribute.SOURCE_ADDRESS,
     Attribute.CHANGED_ADDRESS,
 )
-"""The same three for a client of RFC 3489, which sends no cookie."""
+"""The same three attributes for an RFC 3489 client, which sends no cookie."""
 
 MAX_PADDING_BYTES = 65_000
-"""Leaves room in a datagram for the other attributes."""
+"""Maximum padding, leaving space in a datagram for the other attributes."""
 
 
 class StunServer:
-    """Answers at one address, or at all four pairs of two hosts and two ports."""
+    """A STUN server on one address, or on all four pairs of two hosts and ports."""
 
     def __init__(self, ctx: BindContext) -> None:
         self.ctx, self.first, self.other = ctx, ctx.me.address, ctx.me.address

@@ -1,8 +1,8 @@
-"""TURN: a relay, for two nodes between which no hole can be punched.
+"""TURN: a relay for two nodes between which hole punching fails.
 
-What it shows: a relay pays for every byte twice, so it asks who is calling. The first
-request is refused with a nonce; the second is signed with a key made of the password.
-The nonce proves the client's address, and the server keeps nothing until it comes back.
+What it shows: a relay carries every byte twice, so it authenticates its clients. The
+first request is rejected with a nonce; the second is signed with a key derived from the
+password. The nonce proves the client's address without any state on the server.
 Source: RFC 8656, sections 5 to 12; RFC 8489, section 9.2.4.
 Read next: ``allocation.py``.
 """
@@ -28,14 +28,14 @@ UDP, PORT_TRIES = 17, 32
 
 
 class Client(NamedTuple):
-    """Where a client is, and what sends to it: in datagrams, or on its stream."""
+    """A client's address, and the function that sends to it over UDP or TCP."""
 
     address: Address
     send: Callable[[Address, Any], None]
 
 
 class TurnServer:
-    """The relay of one node."""
+    """One node's TURN server and its allocations."""
 
     def __init__(self, ctx: BindContext, config: TurnConfig) -> None:
         self.ctx, self.config = ctx, config
@@ -64,7 +64,7 @@ class TurnServer:
             allocation.socket.close()
 
     def _challenge(self, client: Client, request: Stun) -> Stun | None:
-        """Return what refuses a request that does not prove the password."""
+        """Return the error response for an unauthenticated request, else None."""
         user, nonce = request.get(Attribute.USERNAME), request.get(Attribute.NONCE)
         if not self.config.user:
             return request.answer({}, error=403)
@@ -99,7 +99,7 @@ class TurnServer:
             raise Refused(437)
         match request:
             case stun.Allocate() if request.tid == allocation.granted[0]:
-                return allocation.granted[1]  # our answer was lost
+                return allocation.granted[1]  # a retransmission: our response was lost
             case stun.Refresh() if wanted_s == 0:
                 self.release(client)
                 return {Attribute.LIFETIME: 0}
@@ -147,7 +147,7 @@ class TurnServer:
         return values
 
     def _open(self, even: bytes | None) -> list[Allocation]:
-        """Open a port; if asked an even one, and the next as well, as RTP needs."""
+        """Open a port; on request an even one and the next as well, as RTP needs."""
         count = 2 if even and even[0] & 0x80 else 1
         if len(self.allocations) + count > self.config.max_allocations:
             raise Refused(508)
@@ -163,7 +163,7 @@ class TurnServer:
         raise Refused(508)
 
     def _peers(self, request: Stun) -> list[Address]:
-        """Return the peers named; a relay is no way into what is nearer than itself."""
+        """Return the requested peers; reject hosts more private than the relay."""
         peers = request.addresses(Attribute.XOR_PEER_ADDRESS)
         for host in (ip_address(one) for one, _ in peers):
             if host.version != self.host.version:

@@ -48,7 +48,7 @@ def release(node: Actor, name: str = "tool.whl") -> Script:
 
 
 def refresh(node: Actor) -> Script:
-    """Ask which packages there are."""
+    """Refresh the list of available packages."""
     names = yield node.refresh()
     return f"{node} knows of {', '.join(names) or 'no packages'}."
 

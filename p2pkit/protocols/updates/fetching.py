@@ -1,10 +1,10 @@
 """Downloading the blocks of one file from any peers, verifying each by its hash.
 
 What it shows: once the hashes are trusted, no peer has to be. A block comes from one
-peer, so a wrong one names its sender, and costs no more than to ask another. Blocks are
-passed on as they come, the rarest first, which makes a swarm of all who want the file.
+peer, so a corrupt one identifies its sender and costs only a retry. Blocks are fetched
+rarest first and served as they arrive, so all downloaders of a file form a swarm.
 Source: B. Cohen, "Incentives Build Robustness in BitTorrent", 2003, without choking:
-the machines of one fleet have no reason to hold back.
+the machines of one fleet have no reason to free-ride.
 Read next: ``node.py``.
 """
 
@@ -21,21 +21,21 @@ if TYPE_CHECKING:
     from p2pkit.protocols.updates.node import Depot
 
 ROUNDS = 5
-"""Times our patience that a download waits for its next block."""
+"""Rounds of `patience_s` without a new block after which a download fails."""
 
 SAMPLE = 32
-"""Blocks among which the rarest is taken, so that a pick costs the same in any file."""
+"""Candidates examined for the rarest block, so the cost is independent of file size."""
 
 
 class Fetched(Event, frozen=True):
-    """A file is whole and right; these peers have sent its blocks."""
+    """A file is complete and verified; `senders` supplied its blocks."""
 
     name: str
     senders: tuple[Address, ...]
 
 
 class Download:
-    """One file on its way; a peer is asked for one block at a time."""
+    """The download of one file, with one outstanding block request per peer."""
 
     def __init__(self, depot: Depot, entry: Entry) -> None:
         self.depot, self.ctx, self.entry = depot, depot.ctx, entry
@@ -60,7 +60,7 @@ class Download:
             self._ask([peer])
 
     def on_block(self, peer: Address, block: Block) -> None:
-        """Keep a block that is right; name the sender of one that is not."""
+        """Store a valid block; report and ban the sender of a corrupt one."""
         if peer not in self.asked or self.asked[peer][0] != block.index:
             return
         if not self.entry.is_block(block.index, block.data):
@@ -75,7 +75,7 @@ class Download:
         self._ask([peer])
 
     def forget(self, peer: Address) -> None:
-        """Ask others for what a peer owes us."""
+        """Drop a peer, and request its outstanding block from others."""
         self.offers.pop(peer, None)
         if self.asked.pop(peer, None):
             self._ask(list(self.offers))
@@ -92,7 +92,7 @@ class Download:
             self.operation.fail(PeerUnreachable(reason))
 
     def _ask(self, peers: list[Address]) -> None:
-        """Ask each that is free for its rarest block that is not on its way."""
+        """Request from each idle peer its rarest block that is not in flight."""
         lately_s = self.ctx.now() - self.depot.config.patience_s
         for peer in [one for one in peers if one not in self.asked]:
             coming = {index for index, at_s in self.asked.values() if at_s > lately_s}

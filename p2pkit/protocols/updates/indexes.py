@@ -1,4 +1,4 @@
-"""Indexes: a list of files, written as pip and as apt read it.
+"""Package indexes in the formats that pip and apt read.
 
 What it shows: both tools first fetch a list of names with hashes, and then refuse a
 file that does not match. So the list's author is trusted, and no mirror is.
@@ -31,7 +31,7 @@ def normalized(name: str) -> str:
 
 
 def project_of(file: str) -> str:
-    """Return the project of a wheel or a source archive; nothing for other files.
+    """Return the project name of a wheel or source archive; empty for other files.
 
     Examples
     --------
@@ -43,7 +43,7 @@ def project_of(file: str) -> str:
 
 
 def negotiate(accept: str) -> str:
-    """Return the form that a client likes best.
+    """Return the content type that an ``Accept`` header prefers.
 
     Examples
     --------
@@ -69,7 +69,7 @@ def projects_page(entries: Iterable[Entry], form: str) -> str:
 
 
 def project_page(name: str, entries: Sequence[Entry], form: str) -> str:
-    """Return the files of a project; `about` is the Python that one requires."""
+    """Render a project's file list; an entry's `about` is its Requires-Python."""
     files, links = [], []
     for one in entries:
         url, hashed = f"../../files/{quote(one.name)}", one.sha256.hex()
@@ -91,7 +91,7 @@ def _html(links: Iterable[str]) -> str:
 
 
 def packages(entries: Iterable[Entry]) -> bytes:
-    """Return apt's list; `about` is a control file, which may not say where or what."""
+    """Render apt's Packages from each `about`, overriding its path, size and hashes."""
     stanzas = []
     for one in entries:
         fields = {found[1].lower(): found[0] for found in _FIELD.finditer(one.about)}
@@ -103,6 +103,6 @@ def packages(entries: Iterable[Entry]) -> bytes:
 
 
 def release(listed: bytes, date: str) -> bytes:
-    """Return the file that apt asks for first: it has the hash of the list."""
+    """Render apt's Release file, which holds the hash of the Packages file."""
     line = f"{sha256(listed).hexdigest()} {len(listed)} Packages"
     return f"Origin: p2pkit\nDate: {date}\nSHA256:\n {line}\n".encode()

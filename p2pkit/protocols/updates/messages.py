@@ -30,12 +30,12 @@ Index = Annotated[int, Meta(ge=0, lt=MAX_BLOCKS)]
 
 
 def block_bytes(size: int) -> int:
-    """Return the length of a file's blocks: even a small one has some to swap."""
+    """Return the block size for a file; even a small file has several blocks."""
     return min(max(-(-size // 8), 64), MAX_BLOCK_BYTES)
 
 
 class Entry(Struct, frozen=True, array_like=True, dict=True):
-    """One file: its hash, those of its blocks, and what an index says `about` it."""
+    """A file's metadata: its hash, its block hashes, and index data in `about`."""
 
     name: Annotated[str, Meta(pattern=NAME)]
     size: Annotated[int, Meta(ge=1, le=MAX_BLOCKS * MAX_BLOCK_BYTES)]
@@ -49,7 +49,7 @@ class Entry(Struct, frozen=True, array_like=True, dict=True):
 
     @cached_property
     def id(self) -> bytes:
-        """What peers call the file: the hash of all this."""
+        """The file's id in messages: the hash of this entry."""
         return sha256(encode(self)).digest()
 
     def is_block(self, index: int, data: bytes) -> bool:
@@ -66,7 +66,7 @@ class Entry(Struct, frozen=True, array_like=True, dict=True):
 
 
 class Release(Message, frozen=True):
-    """All that a publisher offers; the signature covers the version too."""
+    """A publisher's signed file list; the signature covers the version too."""
 
     version: Annotated[int, Meta(ge=1)]
     entries: tuple[Entry, ...]
@@ -74,7 +74,7 @@ class Release(Message, frozen=True):
 
 
 class Sharers(Message, frozen=True):
-    """Nodes that share a folder, and how many seconds ago each said so."""
+    """The nodes that share a folder, each with the age of its last announcement."""
 
     ages: Annotated[
         tuple[tuple[PeerAddress, Annotated[float, Meta(ge=0)]], ...],
@@ -84,13 +84,13 @@ class Sharers(Message, frozen=True):
 
 
 class GetCatalog(Message, frozen=True):
-    """What do you share? I have the catalog with this `tag`."""
+    """A request for a peer's catalog; `tag` identifies the cached version."""
 
     tag: bytes
 
 
 class Catalog(Message, frozen=True):
-    """What I share; no `entries` if you have them already."""
+    """The files that the sender shares; no `entries` if the cached copy is current."""
 
     tag: Hash
     entries: tuple[Entry, ...] | None = None
@@ -98,27 +98,27 @@ class Catalog(Message, frozen=True):
 
 
 class Want(Message, frozen=True):
-    """Tell me which blocks of this file you have, now and as more come."""
+    """A request to announce the blocks of a file, now and as more arrive."""
 
     file: Hash
 
 
 class Holds(Message, frozen=True):
-    """I have these blocks too."""
+    """An announcement of further blocks that the sender has."""
 
     file: Hash
     blocks: Annotated[tuple[Index, ...], Meta(max_length=MAX_BLOCKS)]
 
 
 class GetBlock(Message, frozen=True):
-    """Send me this block."""
+    """A request for a block."""
 
     file: Hash
     index: Index
 
 
 class Block(Message, frozen=True):
-    """A block; no `data` if it is not here any more."""
+    """A block; `data` is empty if the sender no longer has it."""
 
     file: Hash
     index: Index
@@ -146,14 +146,14 @@ class UpdatesConfig(HyParViewConfig, frozen=True, kw_only=True):
     ----------
     key : str
         The publisher's key in hexadecimal: only what it has signed is offered. Without
-        one, a name stands for the bytes that most sharers have.
+        one, a name resolves to the content that most sharers have.
     follow : bool
         Whether the files of each release are fetched at once, and not on demand.
     patience_s : float
-        Seconds until a block is asked of another peer. A download fails after five
+        Timeout before a block is requested elsewhere. A download fails after five
         times as long without one.
     cache_bytes : int
-        How much of what was fetched is kept for others; the oldest goes first.
+        Size of the cache of fetched files served to peers; the oldest is evicted.
     """
 
     max_links: Count = 256

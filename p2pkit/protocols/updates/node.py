@@ -1,7 +1,7 @@
-"""A node that shares, fetches and passes on packages, on a HyParView overlay.
+"""A node that shares, fetches and re-serves packages, on a HyParView overlay.
 
-Releases and the addresses of sharers are flooded. A catalog is asked of its sharer
-directly, so no peer can vote in another's name. Blocks come from neighbors and sharers.
+Releases and the addresses of sharers are flooded. Catalogs are fetched directly from
+sharers, so no peer can vote for another. Blocks come from neighbors and sharers.
 """
 
 from __future__ import annotations
@@ -35,17 +35,17 @@ from p2pkit.protocols.updates.messages import Entry, UpdatesConfig
 from p2pkit.protocols.updates.trust import Released, Trust, signed
 
 FORGET_SHUFFLES = 12
-"""A sharer of which nothing is heard for so many shuffles is asked no more."""
+"""Shuffle periods without an announcement after which a sharer is forgotten."""
 
 AT_ONCE = 4
-"""Files of a release that a follower fetches at a time."""
+"""Maximum files of a release that a follower fetches concurrently."""
 
 FORMAT = 1
-"""Version of what `Updates.save` returns."""
+"""Version of the format that `Updates.save` writes."""
 
 
 class Store:
-    """Blocks in memory; ``services/updates.py`` has them on disk."""
+    """An in-memory block store; ``services/updates.py`` has one on disk."""
 
     def __init__(self) -> None:
         self._blocks: dict[bytes, dict[int, bytes]] = {}
@@ -61,7 +61,7 @@ class Store:
 
 
 class Directory:
-    """Who shares a folder, and what is in each."""
+    """The known sharers and their catalogs."""
 
     def __init__(self, depot: Depot) -> None:
         self.depot, self.ctx, self.config = depot, depot.ctx, depot.config
@@ -73,7 +73,7 @@ class Directory:
         self._refresh: Operation[list[str]] | None = None
 
     def tell(self, peers: Iterable[Address]) -> None:
-        """Name the sharers that are not forgotten."""
+        """Expire old sharers, and send the remaining ones to `peers`."""
         now_s, most_s = self.ctx.now(), FORGET_SHUFFLES * self.config.shuffle_s
         self.seen_s = {
             x: at_s for x, at_s in self.seen_s.items() if now_s - at_s < most_s
@@ -86,7 +86,7 @@ class Directory:
     def on_sharers(self, peer: Address, message: m.Sharers) -> None:
         known, most_s = len(self.seen_s), FORGET_SHUFFLES * self.config.shuffle_s
         for one, age_s in (*message.ages, *[(peer, 0.0)] * message.me_too):
-            # Old news of a stranger is left out, or it would go round as it expires.
+            # Ignore stale entries for unknown sharers, or they would circulate again.
             may_enter = len(self.seen_s) < m.MAX_SHARERS and age_s < most_s / 2
             if one != self.ctx.me.address and (one in self.seen_s or may_enter):
                 if self._refresh and one not in self.seen_s:
@@ -111,7 +111,7 @@ class Directory:
     def on_get_catalog(self, peer: Address, known: bytes) -> None:
         release = self.depot.trust.release
         tag = sha256(encode((self.own, release))).digest()
-        self.tell([peer])  # before the answer, which may end the other's wait
+        self.tell([peer])  # before the reply, which may end the peer's refresh
         news = () if tag == known else (self.own, release)
         self.depot.send(peer, m.Catalog(tag, *news))
 
@@ -154,7 +154,7 @@ class Directory:
 
 
 class Depot:
-    """The files that one node has, gets and gives."""
+    """The files that one node stores, downloads and serves."""
 
     def __init__(self, node: Updates) -> None:
         self.node, self.ctx, self.config = node, node.ctx, node.config
@@ -164,7 +164,7 @@ class Depot:
         self.held: dict[bytes, tuple[Entry, set[int]]] = {}  # blocks, by file
         self.downloads: dict[bytes, Download] = {}
         self.on_version: Callable[[], None] = lambda: None
-        self._wanted = Recent[bytes, dict[Address, None]](1024)  # by whom
+        self._wanted = Recent[bytes, dict[Address, None]](1024)  # interested peers
         self._timer: Timer | None = None
 
     def everybody(self) -> list[Address]:
@@ -176,7 +176,7 @@ class Depot:
         )
 
     def offer(self, entries: tuple[Entry, ...]) -> None:
-        """Share these files, which are in the store, in place of those before."""
+        """Share these files from the store, replacing those shared before."""
         if len(encode(entries)) > m.MAX_CATALOG_BYTES:
             reason = f"{len(entries)} files are too many to list in 1 MiB: share fewer"
             raise LocalProtocolError(reason)
@@ -205,7 +205,7 @@ class Depot:
         return self.downloads[entry.id].operation
 
     def keep(self, entry: Entry, block: m.Block) -> None:
-        """Store a block, and tell those who want it."""
+        """Store a block, and announce it to the interested peers."""
         self.store.write(entry, block.index, block.data)
         self.held[entry.id][1].add(block.index)
         offers = self.downloads[entry.id].offers
@@ -214,7 +214,7 @@ class Depot:
                 self.send(peer, m.Holds(entry.id, (block.index,)))
 
     def follow(self) -> None:
-        """Fetch what is missing of the release, from neighbors at first."""
+        """Fetch the release's missing files, from neighbors at first."""
         if self.config.follow and self.trust.release:
             missing = [x for x in self.trust.release.entries if not self.has(x)]
             for entry in missing[:AT_ONCE]:
@@ -279,7 +279,7 @@ class Depot:
 
     def _on_round(self) -> None:
         for download in list(self.downloads.values()):
-            # Followers spare the sharers as long as they can: there may be thousands.
+            # Followers, of which there may be thousands, ask sharers only at the end.
             spares = self.config.follow and download.idle_rounds < ROUNDS - 1
             download.seek(list(self.node.views.active) if spares else self.everybody())
             download.on_round()
@@ -309,7 +309,7 @@ class Updates(HyParView):
     spreading: Depot
 
     def share(self, name: str, data: bytes) -> None:
-        """Offer a file to all."""
+        """Share a file with all nodes."""
         if not data or not re.match(m.NAME, name):
             reason = f"{brief(name)} needs content, and a name like tool-1.0.tar.gz"
             raise LocalProtocolError(reason)
@@ -323,7 +323,7 @@ class Updates(HyParView):
             depot.store.write(entry, index, block)
 
     def release(self, secret: bytes) -> int:
-        """Sign what we share as the next version, and return its number."""
+        """Sign the shared files as the next release, and return its version."""
         depot = self.spreading
         if len(secret) != 32 or public_key(secret) != depot.trust.key:
             reason = "a release is signed with the 32 secret bytes of the setting `key`"
@@ -341,14 +341,14 @@ class Updates(HyParView):
         return self.spreading.fetch(self.entry(name), self.spreading.everybody())
 
     def read(self, name: str) -> bytes | None:
-        """Return a file if all of it is here."""
+        """Return a file's content; None unless it is complete."""
         depot, entry = self.spreading, self.spreading.trust.files.get(name)
         if entry is None or not depot.has(entry):
             return None
         return b"".join(depot.store.read(entry, i) for i in range(len(entry.blocks)))
 
     def entry(self, name: str) -> Entry:
-        """Return the hashes for a name, or raise an error that says why not."""
+        """Return the trusted entry for a name, or raise `LocalProtocolError`."""
         trust = self.spreading.trust
         if name in trust.files:
             return trust.files[name]
@@ -378,7 +378,7 @@ class Updates(HyParView):
         self.spreading.follow()
 
     def inspect(self) -> dict[str, Any]:
-        """Return the views, the version, and a map of the blocks that are here."""
+        """Return the views, the version, and a map of the blocks held."""
         depot, pieces, count = self.spreading, 0, 0
         for entry in depot.trust.files.values():
             held = depot.held.get(entry.id, (entry, ()))[1]

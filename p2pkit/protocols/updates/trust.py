@@ -1,9 +1,9 @@
-"""Trust: which bytes a file's name stands for.
+"""Trust: resolving a file name to the hash of its content.
 
-What it shows: a hash protects a download only if the hash is right. With a publisher's
-key, a signed list says which is. But an old list is signed too, with all its known
-holes, so the signature covers a version and a node never goes back. Without a key there
-is only a vote, which holds against a damaged copy and not against many false peers.
+What it shows: a hash protects a download only if the hash is authentic. With a
+publisher's key, a signed list provides it. But an old, vulnerable release is signed
+too, so the signature covers a version and a node rejects rollbacks. Without a key there
+is only a vote, which withstands a corrupt copy but not many malicious peers.
 Source: J. Samuel, N. Mathewson, J. Cappos, R. Dingledine, "Survivable Key Compromise in
 Software Update Systems", CCS 2010 (TUF). Left out: expiry, several keys and roles.
 Read next: ``fetching.py``.
@@ -22,13 +22,13 @@ from p2pkit.protocols.updates.messages import MAX_CATALOG_BYTES, Entry, Liar, Re
 
 
 class Released(Event, frozen=True):
-    """The node goes by a new release."""
+    """The node adopted a new release."""
 
     version: int
 
 
 class RollbackRefused(Event, frozen=True):
-    """A peer has shown an older release than ours: it is behind, or means harm."""
+    """A peer offered an older release than ours: it is outdated or malicious."""
 
     peer: Address
     version: int
@@ -39,7 +39,7 @@ def signed(version: int, entries: tuple[Entry, ...], secret: bytes) -> Release:
 
 
 class Trust:
-    """The files that one node believes in, by name; `key` may be empty."""
+    """The file entries that one node trusts, by name; `key` may be empty."""
 
     def __init__(self, ctx: Context, key: bytes) -> None:
         self.ctx, self.key = ctx, key
@@ -75,7 +75,7 @@ class Trust:
     def count(
         self, catalogs: Mapping[Address, Iterable[Entry]], alive: Container[Address]
     ) -> None:
-        """Hold the vote, unless there is a key; name those who list other bytes."""
+        """Vote on each name unless there is a key; report peers with other hashes."""
         votes: dict[str, dict[Entry, list[Address]]] = defaultdict(dict)
         for peer, entries in catalogs.items():
             for entry in {one.name: one for one in entries}.values():
@@ -92,7 +92,7 @@ class Trust:
     def _elect(
         self, name: str, sides: dict[Entry, list[Address]], alive: Container[Address]
     ) -> None:
-        """Let most votes win: those who left still count, but lose a tie."""
+        """Pick the entry with most votes; departed peers count, but lose a tie."""
 
         def weight(entry: Entry) -> tuple[int, int]:
             return len(sides[entry]), sum(one in alive for one in sides[entry])

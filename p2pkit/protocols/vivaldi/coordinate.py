@@ -1,13 +1,13 @@
-"""Coordinates: a place in a space where distance is a round-trip time, in seconds.
+"""Coordinates: points in a space where distance is round-trip time, in seconds.
 
-What it shows: each measurement is a spring between two nodes, too long or too short,
-and a node gives way a little. Who is unsure gives way more, who is sure hardly does: so
-newcomers find their place and do not shake those who have one. A height above the space
-stands for the last mile: all traffic of a node goes down its own and up the other's, so
-heights add where places subtract.
+What it shows: each measurement acts as a spring between two nodes, and moves a node a
+little. The step grows with the node's own error estimate (the adaptive timestep), so
+new nodes converge quickly without disturbing those that have settled. A height models
+the access link: all traffic crosses the links of both nodes, so heights add where
+positions subtract.
 Source: Dabek, Cox, Kaashoek, Morris, "Vivaldi: A Decentralized Network Coordinate
 System", SIGCOMM 2004, figure 3, and section 5.4 on heights. The adjustment, a
-correction of what no space can hold, is from Lee et al., "On suitability of Euclidean
+correction for non-Euclidean latency, is from Lee et al., "On suitability of Euclidean
 embedding for host-based network coordinate systems", ToN 18 (2010); gravity from
 Ledlie, Gardner, Seltzer, "Network Coordinates in the Wild", NSDI 2007, section 4.2; the
 order of the three steps from serf. What differs: no step is longer than `step_max_s`.
@@ -27,38 +27,38 @@ from p2pkit.core import RemoteProtocolError, Rng
 from p2pkit.protocols.fixed_view import RoundsConfig
 
 LEAST_S = 1e-6
-"""A microsecond: what is nearer is in the same place, and no round trip is shorter."""
+"""One microsecond: the minimum round-trip time; closer points count as coincident."""
 
 MOST_DIMENSIONS = 16
-"""More do not help: Ledlie et al. 2007 see no gain beyond a handful."""
+"""Maximum dimensions; Ledlie et al. 2007 see no gain beyond a handful."""
 
 Vector = Annotated[tuple[float, ...], Meta(max_length=MOST_DIMENSIONS)]
 
 
 class Coordinate(Struct, frozen=True, gc=False):
-    """Where a node believes to be."""
+    """A node's network coordinate, with its error estimate."""
 
-    vector: Vector  # its place in the space, in seconds
-    height_s: float  # of its last mile, above 0
-    error: float  # how wrong its distances are, relative to the round trips
+    vector: Vector  # Euclidean position, in seconds
+    height_s: float  # access link latency, above 0
+    error: float  # estimated relative error of its predictions
     adjustment_s: float = 0.0  # added to each distance, may be negative
 
 
 def origin(config: VivaldiConfig) -> Coordinate:
-    """Return where a node begins that knows nothing."""
+    """Return the initial coordinate: at the origin, with maximum error."""
     vector = (0.0,) * config.dimensions
     return Coordinate(vector, config.height_min_s, config.error_max)
 
 
 def raw_distance_s(one: Coordinate, other: Coordinate) -> float:
-    """Return the distance that forces act on: through the space, and both heights."""
+    """Return the Euclidean distance plus both heights, without adjustments."""
     return dist(one.vector, other.vector) + one.height_s + other.height_s
 
 
 def distance_s(one: Coordinate, other: Coordinate) -> float:
-    """Return the round trip to be expected between two nodes, in seconds.
+    """Return the predicted round-trip time between two nodes, in seconds.
 
-    Both must have as many dimensions. Adjustments count unless they would make the
+    Both must have the same dimensions. Adjustments apply unless they would make the
     distance negative.
 
     Examples
@@ -76,10 +76,10 @@ def distance_s(one: Coordinate, other: Coordinate) -> float:
 def pushed(
     one: Coordinate, other: Coordinate, force_s: float, config: VivaldiConfig, rng: Rng
 ) -> Coordinate:
-    """Return `one` after a force away from `other`, or towards it if negative.
+    """Return `one` moved away from `other` by `force_s`, or toward it if negative.
 
-    The paper shares a step out between place and height. Here as in serf the place
-    takes all of it, and the height as many times more as heights are of the way.
+    The paper divides a step between position and height. Here, as in serf, the position
+    takes the whole step, and the height that times the ratio of heights to distance.
     """
     apart_s = dist(one.vector, other.vector)
     height_s = one.height_s
@@ -87,7 +87,7 @@ def pushed(
         scale = force_s / apart_s
         away = [a - b for a, b in zip(one.vector, other.vector, strict=True)]
         grown_s = scale * (one.height_s + other.height_s)
-        # Of two that nearly coincide the quotient is beyond all measure.
+        # Capped: the ratio explodes for points that nearly coincide.
         height_s += min(grown_s, config.step_max_s)
     else:
         away = _anywhere(len(one.vector), rng)
@@ -98,14 +98,14 @@ def pushed(
 
 
 def _anywhere(dimensions: int, rng: Rng) -> list[float]:
-    """Return a random direction, of length 1: two in one place must part somehow."""
+    """Return a random unit vector, to separate two coincident points."""
     away = [rng.gauss(0.0, 1.0) for _ in range(dimensions)]
     length = hypot(*away) or 1.0
     return [part / length for part in away]
 
 
 def check(claimed: Coordinate, config: VivaldiConfig) -> None:
-    """Refuse a coordinate that no honest peer has.
+    """Validate a coordinate received from a peer.
 
     Raises
     ------
@@ -128,10 +128,10 @@ def check(claimed: Coordinate, config: VivaldiConfig) -> None:
 
 
 class Position:
-    """One node's coordinate; `observe` moves it.
+    """One node's coordinate, updated by `observe`.
 
-    `config`: how fast, and with what corrections. `rng`: chooses the way when two are
-    in the same place.
+    `config`: step sizes and corrections. `rng`: chooses a direction when two
+    coordinates coincide.
     """
 
     def __init__(self, config: VivaldiConfig, rng: Rng) -> None:
@@ -141,7 +141,7 @@ class Position:
         self._missing_s = deque([0.0] * window, window)
 
     def observe(self, other: Coordinate, rtt_s: float) -> None:
-        """Take in that a round trip to `other`, which is checked, took `rtt_s`."""
+        """Update the coordinate from a round trip to the validated `other`."""
         rtt_s = min(max(rtt_s, LEAST_S), self.config.timeout_s)
         self._follow_spring(other, rtt_s)
         if self._missing_s:
@@ -161,15 +161,15 @@ class Position:
         self.coordinate = replace(moved, error=min(error, config.error_max))
 
     def _adjust(self, other: Coordinate, rtt_s: float) -> None:
-        """Keep half of what is missing on average; the other node keeps its half."""
+        """Set the adjustment to half the mean residual; the peer adds its half."""
         missing_s = rtt_s - raw_distance_s(self.coordinate, other)
-        most_s = self.config.timeout_s  # one absurd claim shall not fill the window
+        most_s = self.config.timeout_s  # so that one outlier cannot dominate
         self._missing_s.append(max(-most_s, min(missing_s, most_s)))
         mean_s = sum(self._missing_s) / len(self._missing_s)
         self.coordinate = replace(self.coordinate, adjustment_s=mean_s / 2.0)
 
     def _sink(self) -> None:
-        """Fall towards the origin, the faster the farther: distances are kept."""
+        """Apply gravity: pull toward the origin, more strongly when farther away."""
         far_s = distance_s(self.origin, self.coordinate)
         force_s = -((far_s / self.config.gravity_s) ** 2)
         self.coordinate = pushed(
@@ -192,7 +192,7 @@ class VivaldiConfig(RoundsConfig, frozen=True, kw_only=True):
     dimensions : int
         Dimensions of the space, excluding the height; all nodes must agree.
     error_max : float
-        The error of a node that knows nothing yet, and the largest that it may have:
+        The initial and maximum error estimate of a node. It is
         relative, so that 1 means wrong by as much as the round trip itself.
     cc, ce : float
         The fraction of the error by which one sample moves a node, and the sample's
@@ -200,20 +200,20 @@ class VivaldiConfig(RoundsConfig, frozen=True, kw_only=True):
     adjustment_window : int
         Measurements behind the adjustment, 0 for none (Lee et al. 2010).
     height_min_s : float
-        Least height in seconds: at 0 a height could never grow again.
+        Minimum height in seconds: at 0 a height could never grow again.
     filter_samples : int
-        Round trips to one peer whose median is believed (Ledlie et al. 2007).
+        Window of the median filter on each peer's round trips (Ledlie et al. 2007).
     gravity_s : float
         Distance from the origin, in seconds, where gravity pulls by a second; 0 for
         none. Without it all nodes drift together (Ledlie et al. 2007).
     timeout_s : float
-        Longest round trip in seconds that is believed, and how long we wait for one.
+        Ping timeout in seconds, and the maximum round-trip time accepted.
     step_max_s : float
         How far one measurement moves a node at most, whatever a peer claims. Ours: a
         quarter of 400 ms, the longest round trip on Earth's cables.
     reach_s : float
         How far from the origin a peer may claim to be. Ours: gravity holds a node that
-        takes steps of `step_max_s` within 70 s, so no honest one is refused.
+        takes steps of `step_max_s` within 70 s, so no honest one is rejected.
     memory : int
         Peers whose coordinates are remembered.
     """

@@ -31,7 +31,7 @@ def measure(node: Actor, peer: Actor | None = None) -> Script:
 
 
 def nearest(node: Actor, count: int = 3) -> Script:
-    """Name the peers with the shortest predicted round trips."""
+    """List the peers with the shortest predicted round trips."""
     names = [node.stage.name_of(one) for one in (yield node.nearest(count))]
     return f"Nearest to {node}: {', '.join(names) or 'it has met no peer yet'}."
 

@@ -3,7 +3,7 @@
 What it shows: each node pings one random peer a round and moves a little, and after
 some tens of rounds the distance between any two coordinates is their round trip.
 Source: Dabek et al., "Vivaldi", SIGCOMM 2004, sections 2 and 3. What it leaves out: a
-peer that answers late or lies within the bounds cannot be told from one far away; it
+peer that answers late or lies within the bounds looks just like a distant one; it
 moves a node by `step_max_s` a round at most.
 """
 
@@ -41,13 +41,13 @@ Tid = Annotated[bytes, Meta(min_length=4, max_length=4)]
 
 
 class Ping(Message, frozen=True, gc=False):
-    """Tell me where you are; how long that takes is what I want to know."""
+    """A request for the receiver's coordinate, which also measures the round trip."""
 
     tid: Tid
 
 
 class Pong(Message, frozen=True, gc=False):
-    """Answer to a `Ping`: where I believe to be."""
+    """The reply to a `Ping`, with the responder's coordinate."""
 
     tid: Tid
     coordinate: Coordinate
@@ -63,17 +63,17 @@ class Vivaldi(Rounds):
     def __init__(self, ctx: Context, config: VivaldiConfig) -> None:
         super().__init__(ctx, config)
         self.position = Position(config, ctx.rng)
-        # Longest unheard of first
+        # Least recently measured first
         self.met: Recent[Address, Met] = Recent(config.memory)
         wait_s = config.timeout_s
         self.requests = Requests(ctx, resend_s=wait_s, timeout_s=wait_s)
 
     def distance(self, address: Address) -> float:
-        """Return the round trip to be expected to a peer that we met, in seconds."""
+        """Return the predicted round-trip time to a measured peer, in seconds."""
         return distance_s(self.position.coordinate, self._met(address).coordinate)
 
     def estimate(self, one: Address, other: Address) -> float:
-        """Return the round trip to be expected between two peers that we met."""
+        """Return the predicted round-trip time between two measured peers."""
         return distance_s(self._met(one).coordinate, self._met(other).coordinate)
 
     def nearest(self, count: int = 1) -> list[Address]:
@@ -87,13 +87,13 @@ class Vivaldi(Rounds):
         return operation
 
     def inspect(self) -> dict[str, Any]:
-        """Return the node's coordinate and those of the peers it met."""
+        """Return the node's coordinate and those of the peers it has measured."""
         plain = structs.asdict
         met = {format_address(a): plain(p.coordinate) for a, p in self.met.items()}
         return {"coordinate": plain(self.position.coordinate), "met": met}
 
     def save(self) -> bytes:
-        """Keep the coordinate: a node that comes back is where it was."""
+        """Save the coordinate, so that a restarted node need not converge again."""
         return msgpack.encode(self.position.coordinate)
 
     def restore(self, saved: bytes) -> None:
@@ -146,7 +146,7 @@ class Vivaldi(Rounds):
             self._learn(peer, reply.coordinate, rtt_s)
             operation.finish(rtt_s)
 
-        # Sent once: of two sends nobody could tell which one was answered (Karn 1987).
+        # Never resent: the reply to a retransmission is ambiguous (Karn 1987).
         self.requests.ask(peer, Ping, answered, self._failed(peer, operation), sends=1)
 
     def _failed(self, peer: Address, operation: Operation[float]) -> Callable[[], None]:
@@ -162,7 +162,7 @@ class Vivaldi(Rounds):
 
 
 class Met(Struct):
-    """A peer that answered: where it said it was, and its last round trips."""
+    """A measured peer: its last reported coordinate and recent round-trip times."""
 
     coordinate: Coordinate
     rtts_s: list[float] = []
