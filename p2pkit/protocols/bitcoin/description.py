@@ -21,13 +21,13 @@ from p2pkit.protocols.scripts import (
 )
 
 MINERS = 3
-"""The first nodes, which mine in the scene and so have coins to pay with."""
+"""Number of nodes, from the first, that mine in the scene and so have coins to pay."""
 
 MAX_FUNDED = 16
 """Maximum other nodes that receive coins before the workload starts."""
 
 BLOCK_EVERY = 4
-"""Rounds of the workload for each block; the others are payments."""
+"""Workload rounds per mined block; the other rounds make payments."""
 
 
 def mine(node: Actor, blocks: int = 1) -> Script:

@@ -1,4 +1,4 @@
-"""Fetching blocks: headers first, then the bodies of a branch that is worth it.
+"""Block download: headers first, then the bodies of a branch with enough work.
 
 What it shows: headers prove their work before a body is fetched. Bodies come in order,
 each from one peer, so a block without a parent need never be kept. The older way,
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from p2pkit.protocols.bitcoin.node import Bitcoin
 
 WINDOW = 16
-"""Blocks that one peer is asked for at a time, as in Bitcoin Core."""
+"""Maximum blocks requested from one peer at a time, as in Bitcoin Core."""
 
 
 class Download:
@@ -32,12 +32,12 @@ class Download:
         self.node, self.ctx, self.config = node, node.ctx, node.config
         self.chain, self.have, self.peers = node.chain, node.chain.entries, node.peers
         self.asked: dict[bytes, Peer] = {}
-        self._burst: list[Block] = []  # new on our chain, and not yet announced
+        self._burst: list[Block] = []  # newly connected, not yet announced
         self._timer: Timer | None = None
         self.handlers: Handlers = {m.Headers: self.on_headers, Block: self.on_block}
 
     def ask(self, peer: Peer) -> None:
-        """Ask what follows our chain."""
+        """Request the headers or block hashes that follow our best chain."""
         question = m.GetHeaders if self.config.sync == "headers" else m.GetBlocks
         self.ctx.send(peer.stream, question((peer.resume or ()) + self.chain.locator()))
         peer.resume, peer.questions = None, peer.questions + 1
@@ -50,7 +50,7 @@ class Download:
             return
         entry = self.have.get(headers[0].parent, peer.last)
         if entry.hash != headers[0].parent:
-            peer.resume = peer.resume or ()  # we lack what lies between
+            peer.resume = peer.resume or ()  # the headers in between are missing
             self.fetch(peer)
             return
         for header in headers:
@@ -68,8 +68,8 @@ class Download:
         self.fetch(peer)
 
     def fetch(self, peer: Peer) -> None:
-        """Ask for the next blocks, up to one that another peer is sending."""
-        if peer.in_flight > WINDOW // 2:  # or each block would cost a request
+        """Request the next blocks, up to one that another peer is sending."""
+        if peer.in_flight > WINDOW // 2:  # batch the requests
             return
         wanted, asked, items = peer.wanted, self.asked, []
         while wanted and peer.in_flight < WINDOW and asked.get(wanted[0], peer) is peer:
@@ -99,17 +99,17 @@ class Download:
             pass
         elif header.parent in self.have:
             self._pass_on(self.node.relay.accept(block, peer.address), peer)
-        else:  # an orphan: it comes again when its turn has come
+        else:  # an orphan: drop it, and fetch it again after its ancestors
             require(is_proven(header), "high-hash")
             peer.wanted.clear()
             peer.last, peer.resume = ROOT, ()
-        # A rival may have to grow as long as our whole chain before it wins.
+        # A competing branch may need to grow as long as our chain before it wins.
         if len(self.chain.stale) > self.config.max_stale + self.chain.tip.height:
             self.chain.forget(set(self.chain.stale))
         self._go_on()
 
     def _pass_on(self, blocks: list[Block], source: Peer) -> None:
-        """Announce together what arrives together; never wait for what is to come."""
+        """Announce blocks that arrive together in one batch, without delay."""
         burst = self._burst
         if burst and blocks and blocks[0].header.parent != burst[-1].header.hash:
             self._announce()
@@ -124,7 +124,7 @@ class Download:
         self.node.relay.announce(blocks, but)
 
     def forget(self, peer: Peer) -> None:
-        """Turn to others for what a peer still owes."""
+        """Request a departed peer's outstanding blocks from other peers."""
         self.asked = {block: x for block, x in self.asked.items() if x is not peer}
         self._go_on()
 
@@ -134,7 +134,7 @@ class Download:
                 self.fetch(peer)
 
     def _on_due(self) -> None:
-        """Drop who offers a block and keeps it back: others wait behind it."""
+        """Disconnect peers that withhold a requested block and stall the rest."""
         for peer in dict.fromkeys(self.asked.values()):
             if peer.due_s <= self.ctx.now():
                 self.peers.drop(peer, "block-download-timeout")

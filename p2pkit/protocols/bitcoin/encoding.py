@@ -1,4 +1,4 @@
-"""Bitcoin's bytes: little-endian numbers, counted lists, and the double hash."""
+"""Bitcoin's serialization: little-endian integers, counted lists and double SHA-256."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ T = TypeVar("T")
 
 NO_HASH = bytes(32)
 WIDTHS = {0xFD: 2, 0xFE: 4, 0xFF: 8}
-"""Bytes of a count that follow its first one; smaller counts are that byte itself."""
+"""The width in bytes after each varint prefix; smaller counts are a single byte."""
 
 
 def require(holds: object, rule: str) -> None:
-    """Refuse what breaks a rule. Rules are named as in Bitcoin Core's log."""
+    """Raise `RemoteProtocolError` unless `holds`; rule names are Bitcoin Core's."""
     if not holds:
         raise RemoteProtocolError(rule)
 
@@ -26,7 +26,7 @@ def sha256d(data: bytes) -> bytes:
 
 
 def to_hex(digest: bytes) -> str:
-    """Write a hash as people see it: a number, so its last byte comes first."""
+    """Return a hash in its usual display form: hexadecimal, with bytes reversed."""
     return digest[::-1].hex()
 
 
@@ -35,7 +35,7 @@ def uint(number: int, size: int = 4) -> bytes:
 
 
 def varint(count: int) -> bytes:
-    """Return a count in as few bytes as hold it.
+    """Return the shortest variable-length encoding (CompactSize) of a count.
 
     >>> varint(252).hex(), varint(515).hex()
     ('fc', 'fd0302')
@@ -55,7 +55,7 @@ def counted(items: Sequence[bytes]) -> bytes:
 
 
 class Reader:
-    """Takes fields off the front of untrusted bytes."""
+    """A cursor that reads fields from untrusted bytes."""
 
     def __init__(self, data: bytes) -> None:
         self.data, self.at = data, 0
@@ -93,7 +93,7 @@ class Reader:
 
 
 class Field(NamedTuple):
-    """How one part of a message is written and read."""
+    """The functions that encode and decode one field of a message."""
 
     pack: Callable[[Any], bytes]
     read: Callable[[Reader], Any]

@@ -1,7 +1,8 @@
-"""Handing over: `mine` and `pay` end when a peer has taken what they made.
+"""Delivery confirmation: `mine` and `pay` complete once a peer accepts the result.
 
-What it shows: the protocol has no receipt. A node that is about to leave can only wait
-until a peer has fetched its block or payment, asks for no more, and has not objected.
+What it shows: the protocol has no acknowledgment. A node about to exit can only wait
+until a peer has fetched its block or payment, stops requesting, and sends no reject.
+
 Read next: ``node.py``.
 """
 
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 OBJECT_S = 0.5
-"""For another program to object: it may check in one thread, and pong in another."""
+"""Grace period for another implementation's reject, which may come after its pong."""
 
 
 class Handover:
@@ -34,7 +35,7 @@ class Handover:
         self.pending: dict[bytes, tuple[Operation[Any], Any]] = {}
 
     def begin(self, name: bytes, operation: Operation[T], result: T) -> None:
-        """End an operation when a peer has taken what it made, or there is no peer."""
+        """Finish an operation once a peer accepts `name`, or no peer is left."""
         late = RequestTimeout(
             f"no peer has fetched {to_hex(name)} within {self.timeout_s:g} s: they "
             "have it already, are still catching up, or are on another chain"
@@ -52,7 +53,7 @@ class Handover:
             self.ctx.after(wait_s, partial(self._await_quiet, peer, name, -1))
 
     def _await_quiet(self, peer: Peer, name: bytes, requests: int) -> None:
-        """Ping until a peer asks for no more: it may lack the parents of a block."""
+        """Ping until a peer stops requesting; it may lack a block's ancestors."""
         if name in self.pending and (peer.requests > requests or peer.orders):
             self.peers.ping(peer, partial(self._await_quiet, peer, name, peer.requests))
             return

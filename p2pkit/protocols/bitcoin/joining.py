@@ -1,8 +1,9 @@
-"""Joining: call the contacts, catch up with each, and call again who was lost.
+"""Joining: connect to the contacts, synchronize with each, and reconnect if needed.
 
 What it shows: no message says "you are up to date". A node has caught up with a peer
-when a ping comes back and nothing that it asked for is outstanding.
-Simplified: a node knows its contacts and those who call it; no ``addr`` gossip.
+when a ping is answered and none of its requests is outstanding.
+
+Simplified: a node knows only its contacts and inbound peers; no ``addr`` gossip.
 Read next: ``node.py``.
 """
 
@@ -27,14 +28,14 @@ if TYPE_CHECKING:
     from p2pkit.protocols.bitcoin.node import Bitcoin
 
 LOOK_S = 0.1
-"""Between pings to a peer whose blocks are still coming."""
+"""Interval between pings to a peer whose blocks are still arriving."""
 
 
 class Joining:
     def __init__(self, node: Bitcoin) -> None:
         self.node, self.ctx, self.peers = node, node.ctx, node.peers
         self.calling: set[Address] = set()
-        self.ahead: set[Peer] = set()  # those that we have not caught up with yet
+        self.ahead: set[Peer] = set()  # peers that we have not caught up with yet
         self._joined: Operation[None] | None = None
         self._timer: Timer | None = None
 
@@ -64,7 +65,7 @@ class Joining:
         self.dial()
 
     def welcome(self, peer: Peer) -> None:
-        """Begin to catch up with a peer whose handshake is over."""
+        """Start synchronizing with a peer that has completed the handshake."""
         self.calling.discard(peer.stream)
         self.ahead.add(peer)
         if self.node.config.sync == "headers":
@@ -83,11 +84,11 @@ class Joining:
             self.ctx.after(LOOK_S, lambda: self._await_blocks(peer))
             return
         tip, ping = self.node.chain.tip, self.peers.ping
-        if peer.said.height < tip.height:  # a new bitcoind asks one of its peers only
+        if peer.said.height < tip.height:  # a new bitcoind asks only one peer
             self.ctx.send(peer.stream, m.Inv(((m.BLOCK, tip.hash),)))
         if peer.said.agent == m.AGENT:
-            self.ctx.send(peer.stream, m.GetMempool())  # a bitcoind may hang up
-        # One round trip brings its offers, the next one the transactions.
+            self.ctx.send(peer.stream, m.GetMempool())  # a bitcoind may disconnect
+        # The first round trip brings its inventory, the second the transactions.
         ping(peer, lambda: ping(peer, lambda: self.forget(peer)))
 
     def forget(self, peer: Peer) -> None:
@@ -95,7 +96,7 @@ class Joining:
         self._settle()
 
     def _settle(self) -> None:
-        """End the join once every contact is caught up with, or has failed."""
+        """Complete the join once every contact is synchronized or has failed."""
         joined, contacts, ready = self._joined, self.node.contacts, self.peers.ready
         if not joined or self.calling or any(x.address in contacts for x in self.ahead):
             return

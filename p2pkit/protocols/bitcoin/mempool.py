@@ -29,25 +29,25 @@ EXCUSABLE = {
     "missing-inputs", "txn-mempool-conflict", "mempool-full", "non-final", "tx-size",
     "bad-txns-nonstandard-inputs", "bad-txns-premature-spend-of-coinbase",
 }  # fmt: skip
-"""What an honest peer may send, whose tip, mempool or policy is not ours."""
+"""Rejections that an honest peer can cause if its tip, mempool or policy differs."""
 
 
 class Waiting(NamedTuple):
     tx: Transaction
     fee: int
-    rate: float  # satoshis a byte
+    rate: float  # satoshis per byte
 
 
 class Mempool:
     def __init__(self, chain: Chain) -> None:
         self.chain, self.weight = chain, 0
-        self.waiting: dict[bytes, Waiting] = {}  # parents stand before their children
+        self.waiting: dict[bytes, Waiting] = {}  # parents precede their children
         self.made: dict[Outpoint, Coin] = {}
         self.spenders: dict[Outpoint, bytes] = {}
-        self.cheapest: list[tuple[float, bytes]] = []  # a heap; some have left since
+        self.cheapest: list[tuple[float, bytes]] = []  # a heap; may have stale entries
 
     def add(self, tx: Transaction) -> None:
-        """Take in what could stand in the next block, or raise why not."""
+        """Add a transaction that is valid for the next block, or raise the reason."""
         chain, height = self.chain, self.chain.tip.height + 1
         check_transaction(tx)
         require(not tx.is_coinbase, "coinbase")
@@ -73,7 +73,7 @@ class Mempool:
         return self.chain.coins.unspent.get(outpoint) or self.made.get(outpoint)
 
     def spendable(self, lock: bytes, confirmations: int = 0) -> dict[Outpoint, int]:
-        """Return a lock's mature coins; with 0, as if all that waits were mined."""
+        """Return a script's mature coins; with 0 confirmations, count the mempool."""
         coins, height = self.chain.coins, self.chain.tip.height + 1
         made, spent = ({}, {}) if confirmations else (self.made, self.spenders)
         return {
@@ -84,7 +84,7 @@ class Mempool:
         }
 
     def follow(self, left: list[Block], joined: list[Block]) -> None:
-        """Drop what is mined or beaten; payments of undone blocks wait again."""
+        """Drop mined and conflicting transactions; re-add those of undone blocks."""
         if left:
             again = [tx for block in left for tx in block.transactions[1:]]
             for tx in again + [self._remove(txid) for txid in list(self.waiting)]:

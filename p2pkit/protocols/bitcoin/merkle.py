@@ -1,4 +1,4 @@
-"""Merkle trees: one hash stands for a list, and a few prove what is in it.
+"""Merkle trees: one hash commits to a list, and a few more prove membership.
 
 What it shows: a client with only a block's header can check that a payment is in the
 block, with log2(n) hashes from a peer that need not be trusted.
@@ -19,17 +19,17 @@ from p2pkit.protocols.bitcoin.encoding import sha256d
 
 
 def parents(level: Sequence[bytes]) -> list[bytes]:
-    """Hash pairs; a last one without a partner is paired with itself.
+    """Hash pairs of nodes; an odd last node is paired with itself.
 
-    So [a, b, c] and [a, b, c, c] have one root (CVE-2012-2459): a block that repeats a
-    transaction is refused, and that must not be held against its header.
+    So [a, b, c] and [a, b, c, c] have the same root (CVE-2012-2459): a block that
+    repeats a transaction is rejected, but its header must not be marked invalid.
     """
     padded = [*level, level[-1]]
     return [sha256d(padded[i] + padded[i + 1]) for i in range(0, len(level), 2)]
 
 
 def root(level: Sequence[bytes]) -> bytes:
-    """Return the hash that stands for one leaf or more."""
+    """Return the Merkle root of one or more leaves."""
     while len(level) > 1:
         level = parents(level)
     return level[0]
@@ -45,7 +45,7 @@ def proof(level: Sequence[bytes], index: int) -> list[bytes]:
 
 
 def climb(node: bytes, index: int, path: Sequence[bytes]) -> bytes:
-    """Return the root that a proof leads to: the header's, or the proof is false."""
+    """Return the root that a proof implies; a valid proof gives the header's."""
     for sibling in path:
         node = sha256d(sibling + node if index % 2 else node + sibling)
         index //= 2

@@ -1,6 +1,6 @@
-"""What Bitcoin nodes say; a `Block` and a `Transaction` are messages as they are.
+"""Bitcoin's peer-to-peer messages; `Block` and `Transaction` are messages too.
 
-What it shows: almost everything is offered by its hash first, and sent when asked for.
+What it shows: almost everything is announced by its hash first, and sent on request.
 Source: Bitcoin's peer-to-peer protocol, version 70015; BIP 31, 35, 61, 130, 144, 152.
 Read next: ``peers.py``; ``wire.py`` has the bytes.
 """
@@ -13,7 +13,7 @@ from p2pkit.protocols.bitcoin.encoding import NO_HASH
 from p2pkit.protocols.bitcoin.transaction import Transaction
 
 Item = tuple[int, bytes]
-"""A kind and a hash."""
+"""An inventory item: a type and a hash."""
 
 TX, BLOCK, COMPACT_BLOCK, WITH_WITNESS = 1, 2, 4, 1 << 30  # kinds, and a flag on them
 NETWORK, WITNESS = 1, 8  # services
@@ -22,12 +22,12 @@ AGENT = b"/p2pkit/"
 
 
 class Version(Message, frozen=True):
-    """Each side's first message; all that follow on its stream bear its magic."""
+    """Each side's first message; all later ones on its stream use its magic."""
 
     magic: bytes
-    nonce: int  # tells a node that it has called itself
+    nonce: int  # lets a node detect a connection to itself
     time: int = 0
-    port: int = 0  # where the sender listens; 0 if it does not say
+    port: int = 0  # the sender's listening port; 0 if not given
     height: int = 0
     services: int = NETWORK | WITNESS
     agent: bytes = AGENT
@@ -36,7 +36,7 @@ class Version(Message, frozen=True):
 
 
 class Verack(Message, frozen=True):
-    """Your version is accepted."""
+    """The acknowledgment of a `Version`."""
 
 
 class Ping(Message, frozen=True):
@@ -48,7 +48,7 @@ class Pong(Message, frozen=True):
 
 
 class Inv(Message, frozen=True):
-    """I have these."""
+    """An announcement of blocks or transactions that the sender has."""
 
     items: tuple[Item, ...]
 
@@ -62,14 +62,14 @@ class NotFound(Message, frozen=True):
 
 
 class GetHeaders(Message, frozen=True):
-    """My chain has these blocks, newest first: send the headers that follow."""
+    """A request for the headers after a locator (block hashes, newest first)."""
 
     locator: tuple[bytes, ...]
     stop: bytes = NO_HASH
 
 
 class GetBlocks(Message, frozen=True):
-    """The older way to ask the same; the answer is an `Inv`."""
+    """The older form of `GetHeaders`; the reply is an `Inv`."""
 
     locator: tuple[bytes, ...]
     stop: bytes = NO_HASH
@@ -80,15 +80,15 @@ class Headers(Message, frozen=True, cache_hash=True):
 
 
 class SendHeaders(Message, frozen=True):
-    """Tell me of new blocks by their headers."""
+    """A request to announce new blocks by their headers."""
 
 
 class GetMempool(Message, frozen=True):
-    """Offer me all transactions that wait."""
+    """A request to announce all transactions in the mempool."""
 
 
 class SendCompact(Message, frozen=True):
-    unasked: bool  # send them at once, without an offer
+    unasked: bool  # high-bandwidth mode: send without announcing first
     version: int  # 2 with witnesses, 1 without
 
 
@@ -98,12 +98,12 @@ class CompactBlock(Message, frozen=True):
     header: Header
     nonce: int
     short_ids: tuple[bytes, ...]
-    prefilled: tuple[tuple[int, Transaction], ...]  # each after so many short ids more
+    prefilled: tuple[tuple[int, Transaction], ...]  # each with its index gap
 
 
 class GetBlockTxn(Message, frozen=True):
     block: bytes
-    gaps: tuple[int, ...]  # how many to skip before each that is wanted
+    gaps: tuple[int, ...]  # transactions to skip before each requested one
 
 
 class BlockTxn(Message, frozen=True):
@@ -112,7 +112,7 @@ class BlockTxn(Message, frozen=True):
 
 
 class Reject(Message, frozen=True):
-    """Why a message was refused. We hear it; like Bitcoin Core, we never say it."""
+    """The reason for a rejection; parsed, but as in Bitcoin Core never sent."""
 
     command: bytes
     code: int
@@ -121,13 +121,13 @@ class Reject(Message, frozen=True):
 
 
 class Unknown(Message, frozen=True):
-    """A command that we do not speak. All ignore these, so the protocol can grow."""
+    """An unsupported command. Nodes ignore these, so the protocol is extensible."""
 
     command: bytes
     body: bytes = b""
 
 
 class Malformed(Message, frozen=True):
-    """What came in a proper frame and could not be read."""
+    """A correctly framed message whose body could not be parsed."""
 
     rule: str

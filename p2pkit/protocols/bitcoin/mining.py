@@ -1,8 +1,8 @@
-"""Mining: fill a block with what pays best, and find its proof of work.
+"""Mining: fill a block with the highest fee rates, and find its proof of work.
 
 What it shows: every hash is a new lottery ticket, so the time to a miner's next block
-is exponential, and nothing is lost by moving to a new tip. We draw that time instead of
-burning it; the block then gets real work, at a difficulty that takes a few hashes.
+is exponential, and nothing is lost by moving to a new tip. We sample that time instead
+of hashing; the block then gets real work, at a difficulty that takes a few hashes.
 Source: Nakamoto 2008, sections 5, 6 and 11.
 Read next: ``messages.py``.
 """
@@ -30,12 +30,12 @@ if TYPE_CHECKING:
 
 VERSION = 0x20000000  # BIP 9, voting for nothing
 RESERVED_BYTES = 250  # for header and coinbase
-TURN_HASHES = 2_000  # after so many the node listens to its peers again
+TURN_HASHES = 2_000  # hashes before the node handles messages again
 MAX_AT_ONCE = 10_000
 
 
 def select(mempool: Mempool, room: int) -> Iterator[Waiting]:
-    """Yield what pays most for its weight and fits; no child before its parents."""
+    """Yield transactions by fee rate up to weight `room`, parents before children."""
     left = dict(mempool.waiting)
     age = {txid: place for place, txid in enumerate(left)}
     offers = sorted((-one.rate, age[txid], txid) for txid, one in left.items())
@@ -51,7 +51,7 @@ def select(mempool: Mempool, room: int) -> Iterator[Waiting]:
 
 
 def next_block(mempool: Mempool, lock: bytes, now: float, tag: bytes) -> Block:
-    """Mine on the tip; `tag` keeps apart the blocks of miners with one wallet."""
+    """Mine on the tip; `tag` distinguishes blocks of miners that share a wallet."""
     tip, config = mempool.chain.tip, mempool.chain.config
     chosen = list(select(mempool, 4 * (config.max_block_bytes - RESERVED_BYTES)))
     payments, fees = [one.tx for one in chosen], sum(one.fee for one in chosen)
@@ -87,7 +87,7 @@ class Miner:
             self._timer = self.ctx.after(wait_s, self._on_luck)
 
     def _on_luck(self) -> None:
-        """Hold a hash that meets the least difficulty; it may meet today's too."""
+        """Simulate a hash at minimum difficulty; mine if it meets the current one."""
         config = self.chain.config
         odds = work_of(config.bits) / work_of(next_bits(self.chain.tip, config))
         if self.ctx.rng.random() < odds:

@@ -66,7 +66,7 @@ class Bitcoin(core.Protocol):
         return operation
 
     def mine_every(self, seconds: float) -> None:
-        """Find a block every so many seconds on average, from now on; 0 stops."""
+        """Keep mining blocks at a mean interval of `seconds`; 0 stops."""
         self.miner.pace(seconds)
 
     def pay(self, to: str, satoshis: int, fee_rate: int = 10) -> Operation[str]:
@@ -78,7 +78,7 @@ class Bitcoin(core.Protocol):
         return operation
 
     def balance(self, address: str = "", confirmations: int = 0) -> int:
-        """Return what we, or an address, can spend; with 0 the mempool counts too."""
+        """Return our or an address's balance; 0 confirmations counts the mempool."""
         lock = lock_of(address) if address else self.wallet.lock
         return sum(self.mempool.spendable(lock, confirmations).values())
 

@@ -28,27 +28,27 @@ UNSAID = m.Version(b"", 0)
 @dataclass(slots=True, eq=False)
 class Peer:
     stream: Address
-    address: Address  # where it listens, if it says so
-    is_called: bool  # by us
+    address: Address  # its listening address, if it announced one
+    is_called: bool  # we opened the connection
     said: m.Version = UNSAID
-    witness: int = 0  # the flag on what we ask of it
+    witness: int = 0  # the witness flag for our requests to it
     wants_headers: bool = False
     compact: m.SendCompact | None = None
     pings: dict[int, Callable[[], None]] = field(default_factory=dict)
-    # What we fetch from it, see download.py
-    newest: bytes = b""  # the last block it told of
+    # Download state, see download.py
+    newest: bytes = b""  # the last block it announced
     last: Entry = ROOT  # the last header it sent whose block we want
     wanted: deque[bytes] = field(default_factory=deque)
     in_flight: int = 0
-    questions: int = 0  # how often we asked what follows our chain
-    due_s: float = 0.0  # when the next block has to be here
-    resume: tuple[bytes, ...] | None = None  # it has more, after this block if any
-    # What it fetches from us, see upload.py
+    questions: int = 0  # getheaders or getblocks requests sent to it
+    due_s: float = 0.0  # deadline for the next block
+    resume: tuple[bytes, ...] | None = None  # set if it has more; where to resume
+    # Upload state, see upload.py
     orders: deque[m.Item] = field(default_factory=deque)
-    unread: int = 0  # weight that we sent since we last waited for it
+    unread: int = 0  # weight sent since the last flow-control ping
     batch_end: bytes = b""
-    requests: int = 0  # messages by which it asked for something
-    taking: set[bytes] = field(default_factory=set)  # of what we mined or paid
+    requests: int = 0  # request messages received from it
+    taking: set[bytes] = field(default_factory=set)  # our own items it fetched
 
 
 Handlers = dict[type, Callable[[Peer, Any], None]]
@@ -74,11 +74,11 @@ class Peers:
         if is_called:
             self._say_version(peer)
         elif len(self.greeting) + len(self.ready) > self.config.max_peers:
-            # The caller that has dawdled longest goes: silence must not hold a place.
+            # Evict the oldest inbound handshake, so silent peers cannot hold slots.
             self.close(next(x for x in self.greeting.values() if not x.is_called))
 
     def greet(self, peer: Peer, message: Any) -> None:
-        """Hear a message of the handshake; offers of newer features are ignored."""
+        """Handle a handshake message; offers of newer features are ignored."""
         if peer.said is UNSAID:
             require(isinstance(message, m.Version), "missing-version")
             require(message.magic == self.magic, "wrong-magic")
@@ -101,7 +101,7 @@ class Peers:
         ctx.send(peer.stream, m.Version(self.magic, self.nonce, now, port, height))
 
     def _close_twin(self, peer: Peer) -> None:
-        """If each has called the other, both keep the call of the lower nonce."""
+        """Of two mutual connections, keep the one opened by the lower nonce."""
         twin = (peer.address, peer.said.nonce, not peer.is_called)
         for one in list(self.ready.values()):
             if (one.address, one.said.nonce, one.is_called) == twin:

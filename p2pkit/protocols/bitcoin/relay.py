@@ -1,7 +1,7 @@
-"""Relay: check what is new, then offer it to all peers who have not offered it to us.
+"""Relay: validate new data, then announce it to the peers that may lack it.
 
 What it shows: a flood of hashes, in which each body reaches a node once. That costs
-three trips over each link (offer, getdata, body), and while a block travels, miners
+three trips over each link (inv, getdata, body), and while a block travels, miners
 work on its parent: delay makes forks.
 Source: Decker, Wattenhofer, "Information Propagation in the Bitcoin Network", 2013.
 Read next: ``compact.py``.
@@ -22,21 +22,21 @@ from p2pkit.protocols.bitcoin.transaction import Transaction
 if TYPE_CHECKING:
     from p2pkit.protocols.bitcoin.node import Bitcoin
 
-MAX_ANNOUNCED = 8  # of more new blocks only the last is offered, as in Bitcoin Core
-MAX_ASKED = 5_000  # transactions of which we remember that they are on their way
-REOFFER_S = 60.0  # between offers of a payment of our own that is not mined yet
+MAX_ANNOUNCED = 8  # beyond this only the tip is announced, as in Bitcoin Core
+MAX_ASKED = 5_000  # outstanding transaction requests that are remembered
+REOFFER_S = 60.0  # between announcements of our own unconfirmed payment
 
 
 class Relay:
     def __init__(self, node: Bitcoin) -> None:
         self.node, self.ctx, self.peers = node, node.ctx, node.peers.ready
         self.chain, self.mempool = node.chain, node.mempool
-        self.asked = Recent[bytes, tuple[Address, float]](MAX_ASKED)  # whom, until when
+        self.asked = Recent[bytes, tuple[Address, float]](MAX_ASKED)  # peer, deadline
         self.orphans = Recent[bytes, tuple[Peer, Transaction]](node.config.max_orphans)
         self.handlers: Handlers = {m.Inv: self.on_inv, Transaction: self.on_transaction}
 
     def accept(self, block: Block, sender: Address | None = None) -> list[Block]:
-        """Put a block into our tree; return those that have joined the best chain."""
+        """Add a block to our tree; return those that joined the best chain."""
         ctx, header = self.ctx, block.header
         parent = self.chain.entries[header.parent]
         left, joined = self.chain.add(block, ctx.epoch_s + ctx.now())
@@ -53,7 +53,7 @@ class Relay:
         return joined
 
     def announce(self, blocks: list[Block], but: Peer | None = None) -> None:
-        """Tell of blocks that end our chain, each peer in the way it has asked for."""
+        """Announce new tip blocks to each peer, in the form that it requested."""
         if not blocks:
             return
         tip, are_few = blocks[-1].header.hash, len(blocks) <= MAX_ANNOUNCED
@@ -134,5 +134,5 @@ class Relay:
             peer, tx = self.orphans.pop(txid)
             try:
                 self._try(peer, tx)
-            except RemoteProtocolError as error:  # not the fault of who sent the parent
+            except RemoteProtocolError as error:  # blame the orphan's sender
                 self.node.peers.drop(peer, error.reason)

@@ -1,4 +1,4 @@
-"""RIPEMD-160, also where OpenSSL does not offer it, as in versions 3.0.0 to 3.0.6.
+"""RIPEMD-160, with a fallback for OpenSSL builds that lack it (3.0.0 to 3.0.6).
 
 Source: H. Dobbertin, A. Bosselaers, B. Preneel, "RIPEMD-160: A Strengthened Version of
 RIPEMD", 1996.
@@ -17,7 +17,7 @@ SHIFTS = (
     "befc5879bdef6798", "cdbf6997cfbd7877", "dfeb7768dedc5569", "ebce8655fcfe9986",
     "fcdd9586ebcb8655",
 )  # fmt: skip
-"""By round and word, in hexadecimal digits."""
+"""Rotation amounts by round and word, as hexadecimal digits."""
 
 LINES = (
     (range(16), (0, 1, 2, 3, 4), (0, 0x5A827999, 0x6ED9EBA1, 0x8F1BBCDC, 0xA953FD4E)),

@@ -1,4 +1,4 @@
-"""Rules that a transaction or a block must keep, whichever coins there are.
+"""Consensus rules for transactions and blocks that do not depend on the UTXO set.
 
 What it shows: work buys the right to order payments and nothing else. Each node checks
 every rule itself, so even a majority of miners cannot make it take a block that breaks
@@ -22,12 +22,12 @@ FIRST_TIME = 500_000_000
 
 
 def subsidy(height: int, halving_blocks: int) -> int:
-    """Return the new money that a block may make."""
+    """Return the block subsidy: the new satoshis that a block may create."""
     return 50 * COIN >> height // halving_blocks
 
 
 def height_push(height: int) -> bytes:
-    """Return how a coinbase begins, so that no two in a chain have one id.
+    """Return the height prefix of a coinbase script, which makes its txid unique.
 
     >>> [height_push(one).hex() for one in (1, 16, 17, 128)]
     ['51', '60', '0111', '028000']

@@ -1,10 +1,11 @@
-"""Locks and signatures: only the holder of a key can spend what was paid to it.
+"""Locking scripts and signatures: only a key's holder can spend what was paid to it.
 
 What it shows: a signature covers its transaction, so no relaying node can change where
-the money goes. It cannot show that the payer signed no second one.
+the money goes. It cannot prove that the payer did not sign a conflicting one.
+
 Source: Nakamoto 2008, section 2; BIP 143 for the newer digest.
-Simplified: a lock is a small program. We know the usual ones by their shape and have no
-interpreter: a spend of any other is believed in a block, and not relayed.
+Simplified: there is no script interpreter. Standard scripts are recognized by pattern;
+a spend of any other is accepted in a block without a check, and is not relayed.
 Read next: ``wallet.py``.
 """
 
@@ -22,7 +23,7 @@ from p2pkit.protocols.bitcoin.ripemd import ripemd160
 from p2pkit.protocols.bitcoin.transaction import Output, Transaction
 
 ANYONE = b"\x51"  # OP_TRUE
-NOBODY = re.compile(rb"\0|\0?\x6a.*", re.S)  # OP_FALSE; OP_RETURN and a remark
+NOBODY = re.compile(rb"\0|\0?\x6a.*", re.S)  # OP_FALSE; OP_RETURN and data
 TO_KEY = re.compile(rb"(\x21.{33}|\x41.{65})\xac", re.S)  # P2PK
 TO_HASH = re.compile(rb"\x76\xa9\x14.{20}\x88\xac", re.S)  # P2PKH
 TO_WITNESS = re.compile(rb"\0\x14.{20}", re.S)  # P2WPKH
@@ -36,7 +37,7 @@ def key_hash(key: bytes) -> bytes:
 
 
 def lock_to(hashed: bytes) -> bytes:
-    """Return the usual lock: DUP HASH160 <hashed> EQUALVERIFY CHECKSIG."""
+    """Return the P2PKH script: DUP HASH160 <hashed> EQUALVERIFY CHECKSIG."""
     return b"\x76\xa9" + sized(hashed) + b"\x88\xac"
 
 
@@ -46,7 +47,7 @@ def is_known(lock: bytes) -> bool:
 
 
 def unlocks(tx: Transaction, index: int, spent: Output, *, fork_id: bool) -> bool:
-    """Tell whether an input opens the lock of the output it spends."""
+    """Return whether an input satisfies the locking script of the output it spends."""
     lock, (_, unlock, _, witness) = spent.lock, tx.inputs[index]
     if not is_known(lock):
         return True
@@ -83,14 +84,14 @@ def _pushed(unlock: bytes) -> list[bytes]:
 
 
 def old_digest(tx: Transaction, index: int, spent: Output, kind: int) -> bytes:
-    """Return what is signed: the transaction, the lock in the signature's place."""
+    """Return the legacy signature hash, with the locking script as the scriptSig."""
     inputs = [one._replace(unlock=b"", witness=()) for one in tx.inputs]
     own, outputs = inputs[index]._replace(unlock=spent.lock), tx.outputs
     if kind & 31 in (NONE, SINGLE):
         inputs, outputs = [one._replace(sequence=0) for one in inputs], ()
     if kind & 31 == SINGLE:
         if index >= len(tx.outputs):
-            return uint(1, 32)  # a bug of the first client, and so a rule
+            return uint(1, 32)  # a bug in the original client, now consensus
         outputs = (*[Output(-1, b"")] * index, tx.outputs[index])
     inputs[index] = own
     covered = (own,) if kind & ANYONE_CAN_PAY else tuple(inputs)
@@ -98,7 +99,7 @@ def old_digest(tx: Transaction, index: int, spent: Output, kind: int) -> bytes:
 
 
 def new_digest(tx: Transaction, index: int, spent: Output, kind: int) -> bytes:
-    """Return what witnesses and Bitcoin SV sign; it covers the amount spent too."""
+    """Return the BIP 143 signature hash (witnesses, Bitcoin SV); covers the amount."""
     own, inputs = tx.inputs[index], () if kind & ANYONE_CAN_PAY else tx.inputs
     fewer = {NONE: (), SINGLE: tx.outputs[index : index + 1]}
     lists = (

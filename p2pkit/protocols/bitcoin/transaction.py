@@ -1,9 +1,9 @@
-"""A transaction: it uses up outputs of earlier ones, and makes new ones.
+"""A transaction: it spends outputs of earlier ones and creates new outputs.
 
 What it shows: there are no accounts. Money is unspent transaction outputs (UTXOs), each
-under a lock; an input names one and opens its lock. What is left over is the fee.
+with a locking script; an input references one and unlocks it. The rest is the fee.
 Source: S. Nakamoto, "Bitcoin: A Peer-to-Peer Electronic Cash System", 2008, sections 2
-and 9; BIP 144 for witnesses, signatures that stand outside of what the id covers.
+and 9; BIP 144 for witnesses, signatures that the txid does not cover.
 Read next: ``merkle.py``.
 """
 
@@ -29,7 +29,7 @@ COIN = 100_000_000
 """Satoshis in a bitcoin; all amounts are whole satoshis."""
 
 Outpoint = tuple[bytes, int]
-"""Names an output: the id of its transaction, and its place there."""
+"""A reference to an output: its transaction's id and its index there."""
 
 NOWHERE: Outpoint = (NO_HASH, 0xFFFFFFFF)
 FINAL = 0xFFFFFFFF
@@ -77,7 +77,7 @@ class Transaction(Message, frozen=True, dict=True, cache_hash=True):
 
     @cached_property
     def weight(self) -> int:
-        """Four times its bytes; those of witnesses count once."""
+        """The size in weight units: four per byte, but one per witness byte."""
         return 3 * len(self.stripped().pack()) + len(self.pack())
 
     @cached_property
@@ -86,7 +86,7 @@ class Transaction(Message, frozen=True, dict=True, cache_hash=True):
 
     @property
     def is_coinbase(self) -> bool:
-        """Whether it makes money out of nothing, as the first of each block does."""
+        """Whether it is a coinbase: a block's first, which creates new coins."""
         return len(self.inputs) == 1 and self.inputs[0].spends == NOWHERE
 
     @property
@@ -94,7 +94,7 @@ class Transaction(Message, frozen=True, dict=True, cache_hash=True):
         return any(one.witness for one in self.inputs)
 
     def stripped(self) -> Transaction:
-        """Return it as nodes see it that know no witnesses."""
+        """Return the transaction without witnesses, as pre-SegWit nodes see it."""
         if not self.has_witness:
             return self
         return replace(self, inputs=tuple(x._replace(witness=()) for x in self.inputs))

@@ -1,4 +1,4 @@
-"""The tree of headers: each has a parent, a height, and the work up to it.
+"""The tree of headers: each has a parent, a height, and its cumulative work.
 
 What it shows: 80 bytes a block are enough to check a branch's work and weigh it against
 another, before a single transaction is fetched.
@@ -21,13 +21,13 @@ from p2pkit.protocols.bitcoin.work import HARDEST, is_proven, retarget, work_of
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Entry:
-    """A header in its place."""
+    """A header with its position in the block tree."""
 
     header: Header
     hash: bytes
     parent: Entry | None = field(repr=False)
     height: int
-    work: int  # hashes that it and all its ancestors took, on average
+    work: int  # expected hashes for this block and all its ancestors
     median_time: int  # of the last eleven: a clock that no single miner can set
 
     def lineage(self) -> Iterator[Entry]:
@@ -55,7 +55,7 @@ def extend(parent: Entry, header: Header, config: BitcoinConfig) -> Entry:
 
 
 def next_bits(parent: Entry, config: BitcoinConfig) -> int:
-    """Return the difficulty that a child must have: no miner chooses its own."""
+    """Return the difficulty bits that the rules require of a child block."""
     period, last = config.retarget_blocks, parent.header
     if not (period and parent.height):
         return config.bits

@@ -1,7 +1,7 @@
 """Answering peers: headers and hashes of our chain, then blocks and transactions.
 
-What it shows: a locator finds where two chains part in one round trip; and a ping is
-flow control, for its pong says that all before it was read.
+What it shows: a locator finds where two chains fork in one round trip; and a ping is
+flow control, since its pong confirms that everything before it was read.
 Source: Bitcoin's peer-to-peer protocol: getheaders, getblocks, getdata; BIP 35.
 Read next: ``relay.py``.
 """
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 MAX_UNREAD = 4_000_000
-"""Weight, about a megabyte, after which we wait until a peer has read it."""
+"""Weight (about a megabyte) sent to a peer before we wait for it to catch up."""
 
 
 class Upload:
@@ -96,7 +96,7 @@ class Upload:
             self.ctx.send(
                 peer.stream, found if kind & m.WITH_WITNESS else found.stripped()
             )
-        if name == peer.batch_end:  # our tip is an orphan there, so it asks for more
+        if name == peer.batch_end:  # announce our tip, so that it asks for more
             peer.batch_end = b""
             self.ctx.send(peer.stream, m.Inv(((m.BLOCK, self.chain.tip.hash),)))
         if name in self.node.handover.pending:

@@ -1,9 +1,9 @@
-"""A wallet: one key, and payments made of the outputs that it can open.
+"""A wallet: one key, and payments built from the outputs that it can unlock.
 
 What it shows: a wallet holds no money, only the key. An output is spent whole, so a
 payment has a second output that returns the change.
 Source: Nakamoto 2008, section 9.
-Simplified: the key is the hash of a name. Whoever guesses the name has the coins.
+Simplified: the key is the hash of a name. Anyone who guesses the name has the coins.
 Read next: ``rules.py``.
 """
 
@@ -39,7 +39,7 @@ class Wallet:
         self.lock, self.address = script.lock_to(hashed), address_of(hashed)
 
     def pay(self, own: Mapping[Outpoint, int], to: Output, rate: int) -> Transaction:
-        """Return a payment out of the oldest coins, for `rate` satoshis a byte."""
+        """Return a payment from the oldest coins, at `rate` satoshis per byte."""
         if {type(to.value), type(rate)} != {int} or to.value < DUST or rate < 0:
             reason = (
                 f"cannot pay {brief(to.value)} at a fee rate of {brief(rate)}: both "
@@ -81,12 +81,12 @@ class Wallet:
         return Transaction(tuple(inputs), draft.outputs)
 
 
-# Addresses: a lock as people write it, with a checksum. Base58Check; BIP 173 and 350.
+# Addresses: a locking script as text, with a checksum. Base58Check; BIP 173 and 350.
 
 BASE58 = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
 BECH32 = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
 GENERATOR = (0x3B6A57B2, 0x26508E6D, 0x1EA119FA, 0x3D4233DD, 0x2A1462B3)
-OF_KEY, OF_SCRIPT = 0x6F, 0xC4  # first bytes on test networks
+OF_KEY, OF_SCRIPT = 0x6F, 0xC4  # address version bytes on test networks
 
 
 def address_of(key_hash: bytes) -> str:
@@ -96,7 +96,7 @@ def address_of(key_hash: bytes) -> str:
 
 
 def lock_of(address: str) -> bytes:
-    """Return the lock that an address stands for, or raise `LocalProtocolError`."""
+    """Return an address's locking script, or raise `LocalProtocolError`."""
     text = str(address).strip()
     if lock := _from_base58(text) or _from_bech32(text.lower()):
         return lock

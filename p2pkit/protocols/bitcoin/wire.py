@@ -114,7 +114,7 @@ def _decode(data: bytes) -> Any:
 
 
 class BitcoinCodec:
-    """Remembers its last few messages: in a flood, all nodes say the same."""
+    """The wire codec; caches recent messages, which repeat across nodes in a flood."""
 
     max_bytes = FRAME.size + MAX_BODY_BYTES
     encode = staticmethod(lru_cache(16)(_encode))
@@ -122,7 +122,7 @@ class BitcoinCodec:
 
 
 class BitcoinFraming:
-    """Cuts a stream; each direction keeps to the magic of its first message."""
+    """The stream framing; each direction keeps the magic of its first message."""
 
     __slots__ = ("_ours", "_theirs")
     keeps_frames = True

@@ -1,7 +1,7 @@
-"""Proof of work: a header counts if its hash, read as a number, is small enough.
+"""Proof of work: a header is valid if its hash, read as a number, is small enough.
 
 What it shows: finding one takes many tries, checking it takes one. Votes are paid for
-in hashes, so a thousand false names have no more of them than one.
+in hashes, so a thousand fake identities have no more votes than one.
 Source: Nakamoto 2008, section 4.
 Read next: ``script.py``.
 """
@@ -13,14 +13,14 @@ from msgspec.structs import replace
 from p2pkit.protocols.bitcoin.block import Header
 
 EASIEST = 0x207FFFFF
-"""Regtest's difficulty: every second hash will do."""
+"""Regtest's difficulty: half of all hashes meet the target."""
 
 HARDEST = 0x1F00FFFF
-"""65,537 hashes a block: what Python finds without keeping a node's peers waiting."""
+"""65,537 hashes per block: the most that Python can do without stalling the node."""
 
 
 def target_of(bits: int) -> int:
-    """Return the largest hash allowed: `bits` has its length and first three bytes.
+    """Return the largest valid hash; `bits` holds its length and top three bytes.
 
     >>> hex(target_of(0x05123456))
     '0x1234560000'
@@ -47,7 +47,7 @@ def is_proven(header: Header) -> bool:
 
 
 def solve(header: Header) -> Header:
-    """Try nonces until the hash is small enough; nobody knows a better way."""
+    """Try nonces until the hash meets the target; no faster method is known."""
     while not is_proven(header):
         header = replace(header, nonce=header.nonce + 1)
     return header
@@ -56,7 +56,7 @@ def solve(header: Header) -> Header:
 def retarget(bits: int, took_s: int, meant_s: int) -> int:
     """Return the next period's difficulty: harder if blocks came too fast.
 
-    It moves by a factor of four at most, for miners write the times themselves.
+    It changes by at most a factor of four, because miners choose the timestamps.
 
     >>> hex(retarget(0x1D00FFFF, 1_022_578, 14 * 86_400))  # the first rise, in 2009
     '0x1d00d86a'

@@ -4,8 +4,8 @@ What it shows: tit for tat. The peers that upload most to us get most, and an op
 unchoke finds peers that would upload if they had something. A seeder needs nothing in
 return, so it serves peers in turn.
 Source: B. Cohen, "Incentives Build Robustness in BitTorrent", 2003, section 3; BEP 3
-for the times. Simplified: the trial goes to whoever waits longest, not to any, so that
-all get an equal share of it.
+for the times. Simplified: the optimistic unchoke goes to the longest-waiting peer,
+not a random one, so that all get an equal share.
 Read next: ``giving.py``.
 """
 
@@ -18,14 +18,14 @@ from p2pkit.protocols.bittorrent.messages import Choking
 from p2pkit.protocols.bittorrent.neighbor import Neighbor
 
 TRIAL_ROUNDS = 3
-"""How many rounds a peer is on trial: 30 s, as long as it needs to pay back."""
+"""Rounds per optimistic unchoke: 30 s, long enough for the peer to reciprocate."""
 
 
 class Choker:
-    """Decides every round who is given to.
+    """The choking algorithm, which selects the peers to unchoke in each round.
 
-    `rule` ({"tit-for-tat", "generous", "free-rider"}): how. `slots`: to how many at a
-    time. `rng`: decides between equals.
+    `rule` is "tit-for-tat", "generous" or "free-rider". `slots` is the number of peers
+    unchoked at a time, and `rng` breaks ties.
     """
 
     def __init__(self, rule: Choking, slots: int, rng: Rng) -> None:
@@ -34,14 +34,14 @@ class Choker:
         self.on_trial: Neighbor | None = None
 
     def choose(self, peers: Iterable[Neighbor], *, is_seeder: bool) -> list[Neighbor]:
-        """Return who is given to until the next round."""
+        """Return the peers to keep unchoked until the next round."""
         waiting = [one for one in peers if one.peer_interested]
         if self.rule == "free-rider":
             return []
         self.rng.shuffle(waiting)
         if self.rule == "tit-for-tat" and not is_seeder:
             waiting.sort(key=lambda one: one.got + one.got_before, reverse=True)
-        else:  # who came last stays, so that each has its turn of as many rounds
+        else:  # round robin: the most recently unchoked stay, for equal turns
             waiting.sort(key=lambda one: one.unchoked_s, reverse=True)
         chosen, rest = waiting[: self.slots - 1], waiting[self.slots - 1 :]
         if self.rounds % TRIAL_ROUNDS == 0 or self.on_trial not in rest:

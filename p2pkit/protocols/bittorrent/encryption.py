@@ -3,9 +3,9 @@
 What it shows: two peers agree on a secret over a public channel, and an observer
 without the infohash cannot even recognize BitTorrent. This hides the protocol from the
 network but does not authenticate the peer, so piece hashes are still needed.
-Source: Message Stream Encryption, as clients speak it: a key exchange by Diffie and
-Hellman, then RC4. We call openly, and again like this if the other hangs up.
-Read first: ``messages.py``. Read next: ``node.py``, which gives the names.
+Source: Message Stream Encryption, as clients implement it: a Diffie-Hellman key
+exchange, then RC4. We try plaintext first, and encryption if the peer disconnects.
+Read first: ``messages.py``. Read next: ``node.py``, which supplies the infohashes.
 """
 
 from __future__ import annotations
@@ -32,38 +32,38 @@ PRIME = int(
 KEY_BYTES, MOST_PADDING = 96, 512
 
 CHECK = bytes(8)
-"""What each end decrypts first, to see that both have the same key."""
+"""The verification constant, which each end decrypts first to confirm the key."""
 
 OPEN, HIDDEN = 1, 2
-"""How to go on after the exchange: as before, or all by RC4."""
+"""The crypto methods for the stream after the handshake: plaintext or RC4."""
 
 HEAD = struct.Struct("!IH")
-"""Which of these, and how much padding follows."""
+"""The crypto method field, and the length of the padding that follows."""
 
 Cipher = Callable[[bytes], bytes]
 Steps = Generator[list[bytes], None, None]
 
 
 class PeerStream:
-    """Cuts one stream into messages, and hides them if either end insists.
+    """The framing of one stream, which encrypts it if either end requires that.
 
-    It runs the exchange by itself. All it asks its node for, with a `Secret` that is
-    answered by one, are the names of the torrent, and chance.
+    It runs the key exchange itself. From its node it needs only the infohashes and
+    random bytes, which it requests and receives as `Secret` messages.
     """
 
     def __init__(self) -> None:
         self._framing = PeerFraming()
         self._steps: Steps | None = self._agree()
-        self._is_begun = False  # somebody has said something
+        self._is_begun = False  # we have sent plaintext
         self._inbox, self._clear = bytearray(), bytearray()
-        self._mine = self._theirs = 0  # our secret number, and their public one
+        self._mine = self._theirs = 0  # our private key and the peer's public key
         self._names: list[bytes] = []
-        self._held = b""  # until the other can read it
+        self._held = b""  # buffered until the key exchange allows sending
         self._encrypt: Cipher | None = None
         self._decrypt: Cipher = bytes
 
     def start(self) -> PeerStream:
-        """Return what cuts one more stream."""
+        """Return a new framing for another stream."""
         return PeerStream()
 
     def resume(self) -> PeerFraming:
@@ -106,7 +106,7 @@ class PeerStream:
         return self._framing.split(self._clear)
 
     def _answer(self, secret: Secret) -> bytes:
-        """Return what comes next in the exchange, and is ours to say."""
+        """Return our next message in the key exchange."""
         if self._mine:
             return self._prove() if self._encrypt is None else self._held
         number, padding = secret.chance[:20], secret.chance[20:]
@@ -121,21 +121,21 @@ class PeerStream:
         return sha1(word + shared + name).digest()
 
     def _mark(self, name: bytes) -> bytes:
-        """Return what shows that we mean a torrent, and tells nobody else which."""
+        """Return a hash that identifies a torrent without revealing it to others."""
         pairs = zip(sha1(b"req2" + name).digest(), self._hash(b"req3"), strict=True)
         return bytes(one ^ other for one, other in pairs)
 
     def _prove(self) -> bytes:
-        """Say which torrent it is about, and all that was held back."""
+        """Return the proof of key and torrent, followed by the buffered data."""
         held, self._held = self._held, b""
-        name = held[28:48]  # our handshake has it
+        name = held[28:48]  # the infohash in our handshake
         self._encrypt = rc4(self._hash(b"keyA", name))
         self._decrypt = rc4(self._hash(b"keyB", name))
         said = CHECK + HEAD.pack(OPEN | HIDDEN, 0) + len(held).to_bytes(2, "big") + held
         return self._hash(b"req1") + self._mark(name) + self._encrypt(said)
 
     def _agree(self) -> Steps:
-        """Read their half of the exchange; yields when more has to come."""
+        """Parse the peer's half of the key exchange; yield to wait for more data."""
         is_caller = bool(self._mine)
         self._theirs = int.from_bytes((yield from self._take(KEY_BYTES)), "big")
         yield [Secret.ASKED]
@@ -176,7 +176,7 @@ class PeerStream:
         return found
 
     def _find(self, mark: bytes) -> Steps:
-        """Read on to a mark, which comes after padding of any length."""
+        """Consume input through `mark`, which follows variable-length padding."""
         while (at := self._inbox.find(mark)) < 0:
             if len(self._inbox) > MOST_PADDING + len(mark):
                 raise RemoteProtocolError("another key")

@@ -1,4 +1,4 @@
-"""Exchange: pieces go both ways between one peer and its neighbors.
+"""The piece exchange between one peer and its neighbors, in both directions.
 
 What it shows: each message of BEP 3, and its effect on the receiver.
 Read first: ``getting.py``, ``giving.py``. Read next: ``node.py``.
@@ -18,29 +18,29 @@ from p2pkit.protocols.bittorrent.neighbor import Neighbor
 from p2pkit.protocols.bittorrent.pieces import Content, from_bits, to_bits
 
 MOST_SUGGESTED = 10
-"""Suggestions of one peer that are kept, but for the newest."""
+"""Maximum earlier piece suggestions kept per peer, in addition to the newest."""
 
 
 class Completed(Event, frozen=True):
-    """All of the content is here."""
+    """The download is complete."""
 
     infohash: bytes
     length: int
 
 
 class Exchange:
-    """One peer's part in a torrent that it knows.
+    """One peer's downloading and uploading of a torrent whose metadata it has.
 
     Parameters
     ----------
     ctx, config
         The node's driver and settings.
     content : Content
-        What is exchanged, and what we have of it.
+        The torrent's data, and which pieces we have.
     neighbors : dict of Address to Neighbor
-        Whom we are linked to, by stream; the node keeps it.
+        The connected peers, by stream; maintained by the node.
     ban : callable
-        Called with a neighbor that sends false content.
+        Called with a neighbor that sends corrupt data.
     """
 
     def __init__(
@@ -57,13 +57,13 @@ class Exchange:
         self.giving = Giving(ctx, config, content, neighbors, self.picker.copies)
 
     def use(self, config: BitTorrentConfig) -> None:
-        """Go on with other settings."""
+        """Switch to new settings."""
         self.getting.config = self.giving.config = config
         self.picker.choose = config.picking
         self.giving.choker.rule = config.choking
 
     def greet(self, peer: Neighbor) -> None:
-        """Say what we have, first of all."""
+        """Send our bitfield, as the first message after the handshake."""
         has, count = self.content.pieces, self.content.metainfo.count
         if peer.is_fast and not (has and self.content.missing):
             self.ctx.send(peer.stream, m.HaveAll() if has else m.HaveNone())
@@ -71,7 +71,7 @@ class Exchange:
             self.ctx.send(peer.stream, m.Bitfield(to_bits(has, count)))
 
     def receive(self, peer: Neighbor, message: Any) -> None:
-        """Handle one message of a neighbor."""
+        """Handle one message from a neighbor."""
         known, count = self.content.known, self.content.metainfo.count
         match message:
             case m.Piece():
@@ -103,27 +103,27 @@ class Exchange:
                 self.giving.on_cancel(peer, m.Request(index, begin, length))
             case m.HashRequest():
                 self.giving.on_hash_request(peer, message)
-            # The others are hints that we do not take.
+            # The remaining messages are hints, which we ignore.
 
     def on_round(self) -> None:
-        """Look after both directions, every ten seconds."""
+        """Run the periodic upload and download work, every ten seconds."""
         self.giving.on_round()
         self.getting.on_round()
 
     def forget(self, peer: Neighbor) -> None:
-        """Hear that a neighbor is gone."""
+        """Handle a neighbor's disconnection."""
         self.getting.forget(peer)
         self.giving.forget(peer)
 
     def _on_pieces(self, peer: Neighbor, pieces: int) -> None:
-        """Note what a neighbor has, and whether that concerns us."""
+        """Record a neighbor's pieces, and update our interest and requests."""
         self.picker.count(pieces & ~peer.pieces, 1)
         peer.pieces |= pieces
         self._be_interested(peer)
         self.getting.ask(peer)
 
     def _tell(self, index: int) -> None:
-        """Tell everybody of a piece that we have now."""
+        """Announce a newly verified piece to all neighbors."""
         for peer in self.neighbors.values():
             self.ctx.send(peer.stream, m.Have(index))
             self._be_interested(peer)

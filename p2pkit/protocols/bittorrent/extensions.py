@@ -4,7 +4,7 @@ What it shows: two extensions make an infohash sufficient. Peer exchange spreads
 addresses, so one peer leads to all; metadata exchange sends the info dictionary. No
 trust is needed, because a false dictionary has a different hash.
 Source: BEP 10 (the extension protocol), BEP 11 (peer exchange), BEP 9 (metadata from
-peers). Metadata is asked of one peer at a time, so that a liar is known by its lie.
+peers). Metadata comes from one peer at a time, so that bad data has a known sender.
 Read next: ``node.py``.
 """
 
@@ -25,20 +25,20 @@ from p2pkit.protocols.bittorrent.untrusted import MAX_TORRENT_BYTES
 
 INTRODUCTION = 0
 OURS = {"ut_metadata": 1, "ut_pex": 2}
-"""By which numbers we want to hear extensions."""
+"""The message ids that peers must use for the extensions that they send us."""
 
 MOST_TOLD = 50
-"""Peers named in one message (BEP 11)."""
+"""Maximum peers in one peer exchange message (BEP 11)."""
 
 MOST_OWED = 200
-"""Blocks to ask us for ahead: they fit the queue of a stream, so none is held up."""
+"""Maximum pipelined requests that we advertise; their blocks fit a stream's queue."""
 
 
 def introduction(port: int, metadata_bytes: int) -> Extended:
-    """Return what we say of ourselves.
+    """Return our extension handshake.
 
-    `port`: where we listen. `metadata_bytes`: length of the torrent's info dictionary;
-    0 while we do not know it.
+    `port` is our listening port. `metadata_bytes` is the length of the torrent's info
+    dictionary, or 0 while it is unknown.
     """
     said = {
         b"m": {name.encode(): number for name, number in OURS.items()},
@@ -52,7 +52,7 @@ def introduction(port: int, metadata_bytes: int) -> Extended:
 
 
 def read_introduction(peer: Neighbor, payload: bytes) -> int:
-    """Note what a peer says of itself; return how long its metadata is, if it says."""
+    """Apply a peer's extension handshake; return its metadata size, or 0 if absent."""
     said = _dictionary(payload)
     numbers = said.get(b"m", {})
     # A later handshake lists only changes, and 0 turns an extension off.
@@ -70,7 +70,7 @@ def read_introduction(peer: Neighbor, payload: bytes) -> int:
 
 
 def peers_message(number: int, peers: Iterable[Address]) -> Extended:
-    """Return the message that names peers to somebody who hears it by `number`."""
+    """Return a peer exchange message, using the receiver's extension id `number`."""
     four, six = packed(peers)
     said = {b"added": four, b"added.f": bytes(len(four) // FOUR), b"dropped": b""}
     if six:
@@ -79,7 +79,7 @@ def peers_message(number: int, peers: Iterable[Address]) -> Extended:
 
 
 def read_peers(payload: bytes) -> list[Address]:
-    """Return the peers that a message names."""
+    """Return the peers listed in a peer exchange message."""
     said, found = _dictionary(payload), list[Address]()
     for name, size in (b"added", FOUR), (b"added6", SIX):
         added = said.get(name, b"")
@@ -90,11 +90,11 @@ def read_peers(payload: bytes) -> list[Address]:
 
 
 FOUR, SIX = 6, 18
-"""Bytes of a peer with an address of IPv4, and with one of IPv6; two are its port."""
+"""Size in bytes of a compact IPv4 and IPv6 peer, including the two-byte port."""
 
 
 def unpacked(peers: bytes, size: int = FOUR) -> list[Address]:
-    """Return peers from so many bytes each, as trackers write them too.
+    """Decode a compact peer list with `size` bytes per peer, as trackers also use.
 
     Examples
     --------
@@ -106,14 +106,14 @@ def unpacked(peers: bytes, size: int = FOUR) -> list[Address]:
 
 
 def packed(peers: Iterable[Address]) -> tuple[bytes, bytes]:
-    """Return the bytes of peers with addresses of IPv4, and of those with IPv6."""
+    """Encode peers as two compact lists, one for IPv4 and one for IPv6."""
     found = {FOUR: b"", SIX: b""}
     for one in map(_packed, peers):
         found[len(one)] += one
     return found[FOUR], found[SIX]
 
 
-@lru_cache(1 << 12)  # everybody names the same few to everybody
+@lru_cache(1 << 12)  # the same few addresses are encoded again and again
 def _packed(peer: Address) -> bytes:
     return ip_address(peer[0].partition("%")[0]).packed + peer[1].to_bytes(2, "big")
 
@@ -134,7 +134,7 @@ def _is_within(value: Any, least: int, most: int) -> bool:
     return type(value) is int and least <= value <= most
 
 
-# Metadata: the info dictionary that a magnet link stands for, from whoever has it.
+# Metadata exchange: fetching a magnet link's info dictionary from a peer that has it.
 
 NAME = "ut_metadata"
 PART_BYTES = 1 << 14
@@ -142,11 +142,11 @@ REQUEST, DATA, REJECT = 0, 1, 2
 
 
 class Metadata:
-    """An info dictionary that we have, or learn.
+    """A torrent's info dictionary, served to peers or fetched from them.
 
-    `ctx`: the node's driver. `link`: what it must hash to. `info`: the dictionary;
-    empty if it is to be learned. `on_known`: called with it once it is known. `ban`:
-    called with a neighbor that sends a false one.
+    `ctx` is the node's driver. `link` has the expected hash. `info` is the dictionary,
+    or empty if it must be fetched; `on_known` is then called with it. `ban` is called
+    with a neighbor that sends a corrupt one.
     """
 
     def __init__(
@@ -159,12 +159,12 @@ class Metadata:
     ) -> None:
         self.ctx, self.link, self.info = ctx, link, info
         self._on_known, self._ban = on_known, ban
-        self.teachers: dict[Neighbor, int] = {}  # who has it, and of which length
-        self._got = bytearray()  # from the first of them
-        self._got_before = 0  # bytes, when the last round began
+        self.teachers: dict[Neighbor, int] = {}  # peers that have it, and its size
+        self._got = bytearray()  # received from the first of them
+        self._got_before = 0  # bytes received when the last round began
 
     def meet(self, peer: Neighbor, size: int) -> None:
-        """Hear that a neighbor has the dictionary, and how long it is."""
+        """Record that a neighbor offers the dictionary, and its size."""
         if NAME not in peer.numbers:
             self.forget(peer)
         elif not self.info and 0 < size <= MAX_TORRENT_BYTES:
@@ -174,7 +174,7 @@ class Metadata:
                 self._ask()
 
     def forget(self, peer: Neighbor) -> None:
-        """Hear that a neighbor is gone, or of no use: ask the next from the start."""
+        """Drop a neighbor as a source; if it was in use, restart with the next."""
         is_first = peer is next(iter(self.teachers), None)
         self.teachers.pop(peer, None)
         if is_first:
@@ -182,11 +182,11 @@ class Metadata:
             self._ask()
 
     def on_round(self) -> None:
-        """Let the next one teach us if the first is silent."""
+        """Switch to the next source if the current one sent nothing this round."""
         if self.teachers and len(self._got) == self._got_before:
             peer, size = next(iter(self.teachers.items()))
             self.forget(peer)
-            self.meet(peer, size)  # as the last
+            self.meet(peer, size)  # move it to the back
         self._got_before = len(self._got)
 
     def receive(self, peer: Neighbor, payload: bytes) -> None:
@@ -208,7 +208,7 @@ class Metadata:
             self.forget(peer)
 
     def _ask(self) -> None:
-        """Ask the first teacher for the next part."""
+        """Request the next part from the current source."""
         for peer in self.teachers:
             part = len(self._got) // PART_BYTES
             self._say(peer, {b"msg_type": REQUEST, b"piece": part})

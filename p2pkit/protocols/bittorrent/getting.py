@@ -19,7 +19,7 @@ from p2pkit.protocols.bittorrent.picking import Picker
 from p2pkit.protocols.bittorrent.pieces import Content, blocks
 
 AHEAD_BYTES, AHEAD_PIECES = 1 << 20, 4
-"""How much is fetched in order from a playhead on: the longer of the two."""
+"""The read-ahead window after a playhead: the larger of these two limits."""
 
 
 class PieceVerified(Event, frozen=True):
@@ -30,18 +30,17 @@ class PieceVerified(Event, frozen=True):
 
 
 class PieceRefused(Event, frozen=True):
-    """A piece had a wrong hash and is fetched anew; these peers had sent its blocks."""
+    """A piece from `senders` failed its hash check and will be downloaded again."""
 
     index: int
     senders: tuple[Address, ...]
 
 
 class Getting:
-    """What one peer asks for.
+    """The download side of one peer: it requests blocks and verifies pieces.
 
-    `ctx`, `config`: the node's driver and settings. `content`: what it has.
-    `neighbors`: whom it can ask, by stream. `ban`: called with a neighbor that sends
-    false content.
+    `ctx` and `config` are the node's driver and settings, `content` its data, and
+    `neighbors` its peers by stream. `ban` is called with one that sends corrupt data.
     """
 
     def __init__(
@@ -58,26 +57,26 @@ class Getting:
         self.picker = Picker(
             content.missing, content.metainfo.count, ask_for, config.picking, ctx.rng
         )
-        self._senders: dict[int, dict[m.Request, Neighbor]] = {}  # of each piece begun
-        # Of false pieces that came from several peers: who sent which block, its hash.
+        self._senders: dict[int, dict[m.Request, Neighbor]] = {}  # per partial piece
+        # For corrupt pieces from several peers: each block's sender, request and hash.
         self._evidence: dict[int, list[tuple[Neighbor, m.Request, bytes]]] = {}
-        self._doubled: set[m.Request] = set()  # asked for twice, near the end
+        self._doubled: set[m.Request] = set()  # requested twice, as in endgame mode
 
     def ask(self, peer: Neighbor) -> None:
-        """Ask a neighbor for more, if it lets us and has it."""
+        """Fill a neighbor's request pipeline, unless it is choking us."""
         while not peer.peer_choking and len(peer.owed) < peer.depth:
             request = self.picker.next(peer)
             if request is None:
                 return
             if not peer.owed:
-                peer.heard_s = self.ctx.now()  # it has owed us nothing until now
+                peer.heard_s = self.ctx.now()  # its timeout starts now
                 if self._is_owed(request):
                     self._doubled.add(request)
             peer.owed[request] = self.ctx.now()
             self.ctx.send(peer.stream, request)
 
     def seek(self, places: Sequence[int]) -> None:
-        """Prefer what follows these bytes; ask again for what is late right there."""
+        """Prioritize data after these offsets; re-request overdue blocks at them."""
         size, missing = self.content.metainfo.piece_length, self.content.missing
         heads = [at // size for at in places]
         ahead = range(max(AHEAD_PIECES, AHEAD_BYTES // size))
@@ -96,7 +95,7 @@ class Getting:
         return any(request in one.owed for one in self.neighbors.values())
 
     def on_piece(self, peer: Neighbor, message: m.Piece) -> bool:
-        """Keep a block that was missing; return whether that makes a whole piece."""
+        """Store a missing block; return whether it completes a verified piece."""
         request = m.Request(message.index, message.begin, len(message.block))
         asked_s, is_whole = peer.owed.pop(request, None), False
         is_welcome = asked_s is not None or request.index not in self.picker.spoiled
@@ -115,7 +114,7 @@ class Getting:
         return is_whole
 
     def _pace(self, peer: Neighbor, waited_s: float) -> None:
-        """Ask for one more ahead after a block that came soon, for one less if late."""
+        """Deepen the pipeline after a fast response; shorten it after a slow one."""
         if waited_s < self.config.queue_s:
             most = min(peer.max_requests, self.config.max_requests)
             peer.depth = min(peer.depth + 1, most)
@@ -130,14 +129,14 @@ class Getting:
                 self.ctx.send(other.stream, cancel)
 
     def on_choke(self, peer: Neighbor) -> None:
-        """Get nothing from a neighbor for now."""
+        """Handle being choked by a neighbor."""
         peer.peer_choking = True
         self.picker.leave(peer)
-        if not peer.is_fast:  # with it, each request is refused by itself
+        if not peer.is_fast:  # with BEP 6, each request is rejected explicitly
             self._release(peer)
 
     def on_round(self) -> None:
-        """Give up on those who owe us blocks and are silent."""
+        """Time out the outstanding requests to neighbors that have gone silent."""
         for peer in self.neighbors.values():
             if peer.owed and self.ctx.now() - peer.heard_s > self.config.patience_s:
                 peer.depth = 2
@@ -146,21 +145,21 @@ class Getting:
             self.ask(peer)
 
     def forget(self, peer: Neighbor) -> None:
-        """Hear that a neighbor is gone: others are asked for what it owes."""
-        peer.peer_choking = True  # for whoever still has it in hand
+        """Handle a disconnection: request its outstanding blocks from others."""
+        peer.peer_choking = True  # in case a caller still holds a reference
         self._release(peer)
         self.picker.count(peer.pieces, -1)
 
     def on_reject(self, peer: Neighbor, request: m.Request) -> None:
-        """Do without a block."""
-        # The same peer is asked again when it sends another, or in the next round: at
-        # once, one that always refuses would keep us busy.
+        """Handle a rejected request by making the block available to other peers."""
+        # Ask this peer again only after its next block, or in the next round. An
+        # immediate retry would loop forever with a peer that always rejects.
         if peer.owed.pop(request, None) is not None:
             self.picker.give_back(request)
             self._ask_idle(peer)
 
     def _release(self, peer: Neighbor) -> None:
-        """Let others be asked for what a neighbor owes."""
+        """Return a neighbor's outstanding requests to the picker."""
         self.picker.leave(peer)
         for request in peer.owed:
             self.picker.give_back(request)
@@ -168,13 +167,13 @@ class Getting:
         self._ask_idle(peer)
 
     def _ask_idle(self, but: Neighbor | None = None) -> None:
-        """Let those help who owe us nothing."""
+        """Send requests to the neighbors that have none outstanding."""
         for other in self.neighbors.values():
             if other is not but and not other.owed:
                 self.ask(other)
 
     def _check(self, index: int) -> bool:
-        """Look at a piece whose blocks are all here; begin it anew if it is false."""
+        """Verify a complete piece; restart its download if it is corrupt."""
         is_good = self.content.verify(index)
         self.picker.end(index, is_good=is_good)
         sent = self._senders.pop(index)
@@ -189,7 +188,7 @@ class Getting:
         return is_good
 
     def _blame(self, index: int, sent: dict[m.Request, Neighbor]) -> None:
-        """Ban who sent a false piece alone; among several, the true piece will tell."""
+        """Ban a corrupt piece's only sender; if several, keep hashes to compare."""
         senders = list(dict.fromkeys(sent.values()))
         self.ctx.emit(PieceRefused(index, tuple(one.stream for one in senders)))
         if len(senders) == 1:

@@ -18,22 +18,21 @@ from p2pkit.protocols.bittorrent.neighbor import Neighbor
 from p2pkit.protocols.bittorrent.pieces import BLOCK_BYTES, Content
 
 MOST_ASKED, ANSWERED_AT_ONCE = 2_000, 64
-"""Requests that a peer may have waiting; those answered at once: a megabyte."""
+"""Maximum queued requests per peer, and requests served per batch (a megabyte)."""
 
 
 AHEAD_BYTES = 4 * BLOCK_BYTES
-"""What a peer asks for at once, when it may: so much is suggested, or two pieces."""
+"""Data suggested to a newly unchoked peer (at least two pieces): its first requests."""
 
 MOST_LATE_S = 0.5
-"""How much a limited peer may catch up on, where a busy machine lets it wait."""
+"""Maximum backlog that a rate-limited peer makes up after a scheduling delay."""
 
 
 class Giving:
-    """What one peer gives.
+    """The upload side of one peer: it chokes, unchokes and serves requests.
 
-    `ctx`, `config`: the node's driver and settings. `content`: what it has.
-    `neighbors`: whom it may give to, by stream. `copies`: how many neighbors have each
-    piece.
+    `ctx` and `config` are the node's driver and settings, `content` its data, and
+    `neighbors` its peers by stream. `copies` counts the neighbors that have each piece.
     """
 
     def __init__(
@@ -47,22 +46,23 @@ class Giving:
         self.ctx, self.config, self.content = ctx, config, content
         self.neighbors, self.copies = neighbors, copies
         self.choker = Choker(config.choking, config.slots, ctx.rng)
-        self._waiting: dict[Neighbor, None] = {}  # for blocks; the next one first
+        # Peers with requests, in serving order
+        self._waiting: dict[Neighbor, None] = {}
         self._is_answering = False
         self._ahead = max(2, AHEAD_BYTES // content.metainfo.piece_length)
-        self._due_s = 0.0  # when the next block may go, if there is a limit
+        self._due_s = 0.0  # when the rate limit allows the next block
         self._ungiven = [] if content.missing else list(range(len(copies)))
         ctx.rng.shuffle(self._ungiven)
 
     def on_request(self, peer: Neighbor, request: m.Request) -> None:
-        """Put a request into the queue, or refuse it."""
+        """Queue a request, or reject it."""
         self.content.known(request.index)
         if request.length > BLOCK_BYTES or len(peer.asked) >= MOST_ASKED:
             raise RemoteProtocolError("asks for too much")
         if peer.am_choking:
             self._reject(peer, request)
             return
-        # What was asked for before a choke is still given: half a piece helps nobody.
+        # Requests queued before a choke are still served: half a piece is useless.
         if not peer.asked:
             self._waiting[peer] = None
         peer.asked[request] = None
@@ -77,18 +77,17 @@ class Giving:
             self._reject(peer, request)
 
     def on_hash_request(self, peer: Neighbor, asked: m.HashRequest) -> None:
-        """Send hashes of version 2; those of blocks only to whom we give these too."""
+        """Send version 2 hashes; block-level ones only to unchoked peers."""
         found = self.content.hashes(asked, with_blocks=not peer.am_choking)
         said = asked.root, asked.base, asked.index, asked.length, asked.proofs
         answer = m.Hashes(*said, found) if found else m.HashReject(*said)
         self.ctx.send(peer.stream, answer)
 
     def _answer(self) -> None:
-        """Answer some requests, one of each neighbor in turn, and go on a little later.
+        """Serve a batch of requests round-robin, and schedule the next batch.
 
-        Between two calls a stream writes: what one of them sends has to fit its queue.
-        With a limit there is one block a call, and the line is never so full that our
-        own requests wait in it.
+        Streams flush between calls, so one batch must fit in a stream's queue. With a
+        rate limit a batch is one block, so our own requests never queue behind uploads.
         """
         limit, sent = self.config.max_upload, 0
         for _ in range(1 if limit else ANSWERED_AT_ONCE):
@@ -101,7 +100,7 @@ class Giving:
                 del peer.asked[request]
                 sent += self._give(peer, request)
             if peer.asked:
-                self._waiting[peer] = None  # as the last
+                self._waiting[peer] = None  # move it to the back
         self._is_answering = bool(sent or self._waiting)
         if self._is_answering:
             now_s = self.ctx.now()
@@ -110,7 +109,7 @@ class Giving:
             self.ctx.after(max(0.0, self._due_s - now_s), self._answer)
 
     def _give(self, peer: Neighbor, request: m.Request) -> int:
-        """Send a block, or say that it will not come; return how many bytes went."""
+        """Send a block or reject the request; return the number of bytes sent."""
         block = self.content.read(request)
         if not block:
             self._reject(peer, request)
@@ -118,7 +117,7 @@ class Giving:
         self.ctx.send(peer.stream, m.Piece(request.index, request.begin, block))
         if not request.begin:
             peer.offered.pop(request.index, None)
-            if not peer.am_choking:  # it could not ask for it
+            if not peer.am_choking:  # a choked peer could not request it
                 self._suggest(peer)
         return len(block)
 
@@ -128,10 +127,10 @@ class Giving:
             self.ctx.send(peer.stream, no)
 
     def _suggest(self, peer: Neighbor) -> None:
-        """Suggest a piece that nobody here has yet.
+        """Suggest a piece that no neighbor has yet.
 
-        A seeder has to send each piece once; every piece that it sends twice before
-        that makes all wait. Leechers that choose by themselves often choose the same.
+        A seeder must send each piece once, and any duplicate before then delays the
+        whole swarm. Leechers that choose independently often choose the same piece.
         """
         if not (self._ungiven and peer.is_fast):
             return
@@ -144,14 +143,14 @@ class Giving:
                 return
 
     def _take_back(self, peer: Neighbor) -> None:
-        """Suggest to others what a choked peer was offered, and has not asked for."""
+        """Withdraw a choked peer's unrequested suggestions, for use with others."""
         asked = {request.index for request in peer.asked}
         for index in [one for one in peer.offered if one not in asked]:
             del peer.offered[index]
             self._ungiven.append(index)
 
     def fill_slots(self) -> None:
-        """Give to whoever waits, as long as a slot is free."""
+        """Unchoke interested peers while upload slots are free."""
         if self.choker.rule == "free-rider":
             return
         peers = self.neighbors.values()
@@ -163,14 +162,14 @@ class Giving:
             self._set_choking(peer, is_choking=False)
 
     def on_round(self) -> None:
-        """Decide anew whom to give to."""
+        """Run the choking algorithm and apply its choice."""
         is_seeder = not self.content.missing
         chosen = self.choker.choose(self.neighbors.values(), is_seeder=is_seeder)
         for peer in self.neighbors.values():
             self._set_choking(peer, is_choking=peer not in chosen)
 
     def forget(self, peer: Neighbor) -> None:
-        """Hear that a neighbor is gone: its slot is free."""
+        """Handle a neighbor's disconnection, which frees its upload slot."""
         self._ungiven += peer.offered
         peer.asked.clear()
         if not peer.am_choking:

@@ -2,9 +2,10 @@
 
 What it shows: the root is enough to verify any part that an untrusted peer sends. So a
 magnet link is enough to start, and identical files have identical hashes.
-Source: BEP 52. Blocks of 16 KiB are the leaves, and each piece is a subtree; where a
-file ends, zeros fill the tree up. Hashes that a link does not bring are asked of one
-neighbor at a time, so that a liar is known by its lie.
+
+Source: BEP 52. The leaves are 16 KiB blocks, each piece is a subtree, and the tree is
+padded with zeros after a file's end. A magnet link lacks the piece hashes; they are
+fetched from one neighbor at a time, so that bad data has a known sender.
 Read first: ``metainfo.py``, ``extensions.py``.
 """
 
@@ -24,17 +25,17 @@ from p2pkit.protocols.bittorrent.neighbor import Neighbor
 LEAF_BYTES, HASH_BYTES = 1 << 14, 32
 
 MOST_HASHES = 512
-"""Hashes of one level in a message (BEP 52)."""
+"""Maximum hashes of one level in a message (BEP 52)."""
 
 Read = Callable[[int, int], bytes]
-"""Returns bytes of content: from a place, so many."""
+"""A function that reads content, given an offset and a length."""
 
 
 def levels(hashes: Sequence[bytes], height: int, below: int = 0) -> list[list[bytes]]:
-    """Return the levels of a tree that is `height` high, its top last.
+    """Return the levels of a tree of the given `height`, with the root last.
 
-    `hashes`: the lowest level; what it lacks is filled up. `below`: how high the
-    subtrees are that these are the tops of; where a file has ended all are zeros.
+    `hashes` is the lowest level, padded as needed. `below` is the height of the
+    subtrees under that level; the padding is the root of an all-zero subtree.
 
     Examples
     --------
@@ -54,17 +55,17 @@ def levels(hashes: Sequence[bytes], height: int, below: int = 0) -> list[list[by
 
 
 def height_over(count: int) -> int:
-    """Return how high a tree over so many hashes is."""
+    """Return the height of a tree with `count` leaves."""
     return max(0, count - 1).bit_length()
 
 
 def split(hashes: bytes) -> list[bytes]:
-    """Return hashes that were one after the other."""
+    """Split concatenated hashes into a list."""
     return [hashes[at : at + HASH_BYTES] for at in range(0, len(hashes), HASH_BYTES)]
 
 
 def leaves(read: Read, at: int, size: int) -> list[bytes]:
-    """Return the hash of each block in a stretch of content."""
+    """Return the hash of each block in a byte range of the content."""
     return [
         sha256(read(begin, min(LEAF_BYTES, at + size - begin))).digest()
         for begin in range(at, at + size, LEAF_BYTES)
@@ -73,17 +74,17 @@ def leaves(read: Read, at: int, size: int) -> list[bytes]:
 
 @lru_cache(maxsize=16)
 def levels_above_pieces(layer: bytes, below: int) -> list[list[bytes]]:
-    """Return the upper levels of a file's tree, for which many ask in turn."""
+    """Return the upper levels of a file's tree; cached, as many peers request them."""
     hashes = split(layer)
     return levels(hashes, height_over(len(hashes)), below)
 
 
 class Tree(Struct, frozen=True):
-    """The hashes of one file, down to its pieces.
+    """The Merkle tree of one file, down to the piece layer.
 
-    `root`: the top. `length`: bytes of the file. `first`: its first piece in the
-    torrent. `piece_length`: bytes of a piece. `layer`: the hash of each piece, one
-    after the other; empty if they are not known.
+    `root` is the root hash, `length` the file size and `piece_length` the piece size in
+    bytes. `first` is the index of the file's first piece in the torrent. `layer` holds
+    the concatenated piece hashes, or is empty if they are unknown.
     """
 
     root: bytes
@@ -94,16 +95,16 @@ class Tree(Struct, frozen=True):
 
     @property
     def count(self) -> int:
-        """How many pieces the file has."""
+        """The number of pieces in the file."""
         return -(-self.length // self.piece_length)
 
     @property
     def height(self) -> int:
-        """How high the subtree of a piece is."""
+        """The height of one piece's subtree."""
         return height_over(-(-min(self.length, self.piece_length) // LEAF_BYTES))
 
     def with_layer(self, layer: bytes) -> Tree | None:
-        """Return the tree with the hashes of its pieces, if these are the true ones."""
+        """Return the tree with this piece layer; None if it does not fit the root."""
         if self.count == 1:
             layer = self.root
         is_whole = len(layer) == HASH_BYTES * self.count
@@ -117,16 +118,16 @@ class Tree(Struct, frozen=True):
         return min(self.piece_length, self.length - at)
 
     def is_whole(self, read: Read, index: int) -> bool:
-        """Tell whether content has the right bytes in a piece of the torrent."""
+        """Return whether the content of a piece matches its hash."""
         at, size = index * self.piece_length, self.piece_size(index)
         top = levels(leaves(read, at, size), self.height)[-1][0]
         return self.layer.startswith(top, (index - self.first) * HASH_BYTES)
 
     def answer(self, asked: HashRequest, read: Read, pieces: int) -> bytes:
-        """Return hashes that were asked for, and then one a level that lead to the top.
+        """Return the requested hashes, followed by one proof hash per level above.
 
-        Empty if the tree has no such hashes, or they are of blocks in several pieces,
-        or in one that is not there: we have those that `pieces` tells of.
+        The result is empty if the tree has no such hashes, or if they are block hashes
+        that span several pieces or belong to a piece missing from the mask `pieces`.
         """
         if not self.layer:
             return b""
@@ -147,7 +148,7 @@ class Tree(Struct, frozen=True):
         if not 0 <= begin < end <= len(row) or asked.length > MOST_HASHES:
             return b""
         found = row[begin:end]
-        # What was asked for makes up the lowest of the levels above it by itself.
+        # The lowest levels above can be computed from the requested hashes alone.
         lowest, above = height_over(asked.length), min(asked.proofs + 1, len(rows) - 1)
         for level in range(lowest, above):
             start, row = rows[level]
@@ -156,7 +157,7 @@ class Tree(Struct, frozen=True):
 
 
 def grown(read: Read, at: int, length: int, piece_length: int) -> Tree:
-    """Return the tree of a file, from its content, which begins at a place."""
+    """Compute the tree of a file whose content starts at offset `at`."""
     bare = Tree(b"", length, at // piece_length, piece_length)
     layer = b"".join(
         levels(leaves(read, begin, bare.piece_size(index)), bare.height)[-1][0]
@@ -167,11 +168,11 @@ def grown(read: Read, at: int, length: int, piece_length: int) -> Tree:
 
 
 class Learning:
-    """Hashes of pieces that are asked of neighbors, for a link does not bring them.
+    """A fetcher for the piece hashes that a magnet link does not include.
 
-    `ctx`: the node's driver. `trees`: those whose hashes are unknown. `neighbors`: whom
-    it can ask, by stream. `on_known`: called with the hashes of each file's pieces, by
-    its root. `ban`: called with a neighbor that sends false ones.
+    `ctx` is the node's driver, `trees` are those without a piece layer, and `neighbors`
+    the peers by stream. `on_known` is called with each file's piece layer, by root.
+    `ban` is called with a neighbor that sends wrong hashes.
     """
 
     def __init__(
@@ -186,13 +187,13 @@ class Learning:
         self._on_known, self._ban = on_known, ban
         self._lacking = {one.root: one for one in trees}
         self._known: dict[bytes, bytes] = {}
-        self._got: list[bytes] = []  # of the first file that is lacking
+        self._got: list[bytes] = []  # hashes received for the current file
         self._teacher: Neighbor | None = None
-        self._refused: set[Address] = set()  # streams of those that were of no use
+        self._refused: set[Address] = set()  # streams of peers that failed to deliver
         self._is_silent = False
 
     def ask(self) -> None:
-        """Ask for what comes next, somebody else if the last one is gone."""
+        """Request the next hashes, choosing a new source if there is none."""
         if self._teacher is None:
             fit = (x for at, x in self.neighbors.items() if at not in self._refused)
             self._teacher, self._got = next(fit, None), []
@@ -200,7 +201,7 @@ class Learning:
             self.ctx.send(self._teacher.stream, self._next())
 
     def forget(self, peer: Neighbor) -> None:
-        """Hear that a neighbor is gone."""
+        """Handle a neighbor's disconnection."""
         if peer is self._teacher:
             self._give_up()
             self.ask()
@@ -211,7 +212,7 @@ class Learning:
         return HashRequest(tree.root, tree.height, index, width, 0)
 
     def on_round(self) -> None:
-        """Ask the next one if the last is silent."""
+        """Switch to another source if the current one sent nothing this round."""
         if self._teacher is None:
             self._refused.clear()
         elif self._is_silent:
@@ -221,7 +222,7 @@ class Learning:
             self.ask()
 
     def receive(self, peer: Neighbor, message: Any) -> None:
-        """Handle what a neighbor answers."""
+        """Handle a neighbor's response."""
         if peer is not self._teacher or not self._lacking:
             return
         asked = self._next()
@@ -241,7 +242,7 @@ class Learning:
         whole = tree.with_layer(b"".join(self._got[: tree.count]))
         self._got = []
         if whole is None:
-            self._ban(peer)  # and then we hear that it is gone
+            self._ban(peer)  # this leads to a call of `forget`
             return
         self._known[whole.root] = whole.layer
         del self._lacking[whole.root]

@@ -1,8 +1,8 @@
-"""Lenient bencoding: what other clients write, though BEP 3 forbids it.
+"""A lenient bencode decoder, which accepts what clients write despite BEP 3.
 
 Real torrents and tracker replies have unsorted or repeated keys, leading zeros and
 trailing bytes. Such a value cannot be encoded again to the same bytes, so whatever is
-hashed must be cut from the original; `spans` says where.
+hashed must be sliced from the original bytes, as `spans` does.
 """
 
 from __future__ import annotations
