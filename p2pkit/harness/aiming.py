@@ -1,7 +1,7 @@
-"""Aimed faults: injected right after a node does something, or at a node in a state.
+"""Targeted faults (aims): triggered by a node's action, or chosen by its state.
 
-An aim is resolved while the run happens. Each hit is recorded as an ordinary `Step`
-with a time and a node, so the run replays and shrinks without the aim.
+An aim is resolved during the run. Each injection (a hit) is recorded as an ordinary
+`Step` with a time and a node, so the run replays and shrinks without the aim.
 """
 
 from __future__ import annotations
@@ -21,17 +21,17 @@ from p2pkit.harness.signals import Signal, Signals, simulation_of
 from p2pkit.harness.states import state_of
 
 Seconds = float | tuple[float, ...]
-"""A time, or several of which each hit draws one."""
+"""A duration, or a tuple of durations from which each injection draws one."""
 
 INSTANT_S = 1e-6
 """Time from a trigger to its fault: after the node's turn, before any other."""
 
 RETRY_S = 0.01
-"""Time until an aim looks again for a node in the wanted state."""
+"""Polling interval while an aim waits for a node in the wanted state."""
 
 
 class Aim(msgspec.Struct, frozen=True):
-    """A fault that is aimed by event or by state; list it in the `plan` of a `Trial`.
+    """A fault targeted by event or by node state; list it in a `Trial`'s `plan`.
 
     A new hit of an aim ends its previous one. A trial in which an aim never hits is
     inconclusive.
@@ -139,7 +139,7 @@ class _Hit:
 
 
 class Aiming:
-    """Injects the aimed faults of one run.
+    """The injector of one run's targeted faults.
 
     `steps` records the hits, and `hits` counts them for each aim. No aim takes a node
     down while `at_once` nodes are down, or duplicates messages once there have been
@@ -199,7 +199,7 @@ class Aiming:
             if aim.after is None:
                 self._at(now_s + RETRY_S, partial(self._trigger, number, None, None))
             return
-        # Distinct times, so that a replay cannot order two things differently.
+        # Distinct times, so that a replay cannot reorder two events.
         wait_s = self._drawn(aim.delay_s) + INSTANT_S * (1 + rng.random())
         at_s = round(now_s + wait_s, 9)
         if at_s >= aim.until_s:

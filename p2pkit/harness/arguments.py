@@ -1,4 +1,4 @@
-"""Validation of a trial's arguments, so that a mistake cannot pass for a test."""
+"""Validation of a trial's arguments, so that a mistake cannot look like a pass."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from p2pkit.observe.history import MAKERS
 
 
 def require(is_right: bool, wanted: str, given: Any) -> None:
-    """Raise a `LabError` that says what is wanted and what was given."""
+    """Raise a `LabError` with the expected and the given value, unless `is_right`."""
     if not is_right:
         reason = f"{wanted}, not {brief(given)}"
         raise LabError(reason)
@@ -83,7 +83,7 @@ def properties(name: str, given: Any) -> tuple[Claim, ...]:
 
 
 def planned_steps(plan: Any, ends_s: float, but: type) -> tuple[Step, ...]:
-    """Check the form and time of each step; the cluster checks the rest.
+    """Validate the type and time of each step; the cluster checks the rest.
 
     Items of the class `but` are left out.
     """
@@ -93,14 +93,14 @@ def planned_steps(plan: Any, ends_s: float, but: type) -> tuple[Step, ...]:
     for step in steps:
         is_step = isinstance(step, Step) and isinstance(step.args, (tuple, list))
         require(is_step and is_number(step.at_s), wanted, step)
-        if step.at_s > ends_s:  # it happens only if a property lets more time pass
+        if step.at_s > ends_s:  # it runs only if a property advances the clock
             reason = f"the run is over at {ends_s:g} s, before {step!r}: raise lasts_s"
             warnings.warn(reason, stacklevel=3)
     return steps
 
 
 def seed_list(seeds: Any) -> list[int]:
-    """Return the distinct seeds that a count, or an iterable of seeds, stands for."""
+    """Return the distinct seeds for a count or an iterable of seeds."""
     found = range(seeds) if is_integer(seeds) else seeds
     found = list(found) if isinstance(found, Iterable) else []
     wanted = "seeds must be a count of at least 1, or integers such as range(100, 200)"
@@ -109,7 +109,7 @@ def seed_list(seeds: Any) -> list[int]:
 
 
 def _takes_one(function: Callable[..., Any]) -> bool:
-    """Return whether something can be called with one positional argument."""
+    """Return whether a callable accepts one positional argument."""
     try:
         inspect.signature(function).bind(None)
     except TypeError:

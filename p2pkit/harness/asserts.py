@@ -21,7 +21,7 @@ MAX_VALUES = 12
 """Maximum number of values that are shown for one statement."""
 
 MAX_CHARACTERS = 600
-"""Maximum length of one of them."""
+"""Maximum length of each value shown."""
 
 
 class Failure(NamedTuple):
@@ -47,7 +47,8 @@ def failure_of(error: BaseException, names: Mapping[Address, str]) -> Failure | 
     file = frame.f_code.co_filename
     source, tree = _statement(tuple(linecache.getlines(file)), line)
     found = dict(_values(tree, frame))
-    if isinstance(tree, ast.Assert):  # such as the loop variable that tells the case
+    # locals, such as a loop variable, identify the case
+    if isinstance(tree, ast.Assert):
         found |= {
             name: value
             for name, value in frame.f_locals.items()
@@ -61,12 +62,13 @@ def failure_of(error: BaseException, names: Mapping[Address, str]) -> Failure | 
 
 
 def _text(value: Any, names: Mapping[Address, str]) -> str:
-    if isinstance(value, Record):  # its time is on another clock than the report's
+    # Its timestamp uses a different clock than the report
+    if isinstance(value, Record):
         return f"{value.node} emitted {_text(value.event, names)}"
     return clipped(text_of(value, names), MAX_CHARACTERS)
 
 
-@lru_cache(maxsize=16)  # shrinking meets the same failure again and again
+@lru_cache(maxsize=16)  # shrinking hits the same failure repeatedly
 def _statement(lines: tuple[str, ...], line: int) -> tuple[str, ast.AST | None]:
     """Return the simple statement at a line, or the condition of a compound one."""
     found: ast.AST | None = None
@@ -84,7 +86,7 @@ def _statement(lines: tuple[str, ...], line: int) -> tuple[str, ast.AST | None]:
 
 
 def _values(node: ast.AST | None, frame: FrameType) -> Iterator[tuple[str, Any]]:
-    """Yield the variables of a statement, and its lookups that call nothing."""
+    """Yield a statement's variables, and its attribute and index lookups."""
     if node is None:
         return
     is_lookup = isinstance(node, (ast.Attribute, ast.Subscript))

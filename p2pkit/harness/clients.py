@@ -1,4 +1,4 @@
-"""Calls that depend on the run: clients that wait for results, and bursts of calls."""
+"""Adaptive workloads: closed-loop clients, and bursts of calls after a signal."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ Client = Callable[[Rng], Generator[Any, Call, None]]
 arguments, and is sent the completed `Call`."""
 
 MAX_BURSTS = 40
-"""Maximum number of bursts of calls in a run; a call may cause the signal again."""
+"""Maximum bursts of calls per run, since a call may trigger the signal again."""
 
 
 class Pace(NamedTuple):
-    """How fast the clients of a run make calls, and for how long."""
+    """The call rate, timeout and stop condition of a run's clients."""
 
     rate_hz: Callable[[float], float]  # of all clients together, at that time
     patience_s: float
@@ -67,7 +67,7 @@ def bursts(
 
 
 class WaitingClient:
-    """Runs the generator of one node's client.
+    """A closed-loop client of one node, driven by the user's generator.
 
     `steps` records its calls, so that a run can be replayed without the generator.
     `error` is what the generator raised, or what was wrong with a call that it yielded.

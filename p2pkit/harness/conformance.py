@@ -1,10 +1,10 @@
 """Conformance tests: check one node, ours or third-party, against its specification.
 
 A rule sends messages to the node and reports how it deviates from the specification.
-A deviation from a recommendation or an extension is the node's own choice.
-No codec of the kit is used: a node of ours must not be judged by its own mistakes.
+A deviation from a recommendation or an extension is permitted, not a failure.
+p2pkit's codecs are not used, so that a bug in one cannot hide itself in the test.
 Source: BEP 5 "DHT Protocol" and the BEPs that a rule names; memberlist, as programs
-built on it speak; T. Klingberg and R. Manfredi, "Gnutella 0.6", draft of 2002.
+built on it behave; T. Klingberg and R. Manfredi, "Gnutella 0.6", draft of 2002.
 """
 
 from __future__ import annotations
@@ -121,7 +121,7 @@ class Line:
         self.host, self.port = asker.getsockname()[:2]
 
     def ask(self, data: bytes, read: Callable[[bytes], T | None]) -> T:
-        """Send a datagram until `read` finds the answer in one that comes back."""
+        """Send a datagram, with retries, until `read` accepts a response."""
         for _ in range(TRIES):
             self.socket.send(data)
             with suppress(TimeoutError, ConnectionRefusedError):
@@ -160,14 +160,14 @@ class KrpcPeer:
         self.line, self.port = line, line.port
 
     def ask(self, method: bytes, tid: bytes = b"", **arguments: Any) -> Fields:
-        """Return the whole answer to a query, be it a reply or an error."""
+        """Send a query and return the whole response, whether reply or error."""
         given = {b"id": OUR_ID} | {key.encode(): one for key, one in arguments.items()}
         tid = tid or b"%04d" % next(self.line.numbers)
         query = {b"t": tid, b"y": b"q", b"q": method, b"a": given}
         return self.send(bencode(query), tid)
 
     def send(self, data: bytes, tid: bytes) -> Fields:
-        """Send any datagram; return the answer to the query `tid`."""
+        """Send raw bytes; return the response with transaction id `tid`."""
 
         def read(came: bytes) -> Fields | None:
             answer: Fields = bdecode(came)
@@ -180,7 +180,7 @@ class KrpcPeer:
         return self.line.ask(data, read)
 
     def shout(self, data: bytes) -> None:
-        """Send any datagram, and wait for nothing."""
+        """Send raw bytes without waiting for a response."""
         self.line.socket.send(data)
 
     def reply(self, method: bytes, **arguments: Any) -> Fields:
@@ -233,7 +233,7 @@ def _require(holds: object, otherwise: str) -> None:
 
 
 def _strings(values: Fields, key: bytes, size: int) -> list[bytes]:
-    """Return the pieces of a string, each of `size` bytes."""
+    """Split the string under `key` into pieces of `size` bytes."""
     raw = values.get(key)
     if type(raw) is not bytes or len(raw) % size:
         reason = f"{key.decode()} is {raw!r:.60}"
@@ -364,7 +364,7 @@ def _somewhere(name: str) -> bytes:
 
 
 def _announced(peer: KrpcPeer, name: str, **arguments: int) -> int:
-    """Announce a peer of our own host; return the port at which it is found."""
+    """Announce a peer on our host; return the port that `get_peers` reports."""
     torrent = _somewhere(f"{name} {peer.port}")
     token = peer.reply(b"get_peers", info_hash=torrent).get(b"token", b"")
     peer.reply(b"announce_peer", info_hash=torrent, token=token, **arguments)
@@ -375,7 +375,7 @@ def _announced(peer: KrpcPeer, name: str, **arguments: int) -> int:
     return int.from_bytes(values[0][-2:], "big")
 
 
-# SWIM, as memberlist speaks it: a type byte, then msgpack. A datagram may have a
+# SWIM in memberlist's format: a type byte, then msgpack. A datagram may have a
 # checksum, be compressed, or hold several messages.
 
 PING, INDIRECT_PING, ACK, PUSH_PULL, COMPOUND, COMPRESSED, NACK, CHECKED = (
@@ -420,7 +420,7 @@ _SIZES = {
 
 
 def _heard(data: bytes) -> Iterator[tuple[int, int]]:
-    """Yield kind and number of each ping and answer in a datagram."""
+    """Yield the type and sequence number of each ping, ack and nack in a datagram."""
     kind = data[0]
     if kind == CHECKED:
         yield from _heard(data[5:])
@@ -507,11 +507,11 @@ class Kind(IntEnum):
 
 
 Carried = tuple[int, int, int, bytes]
-"""Kind, TTL and hops of a message, and its payload."""
+"""A Gnutella message's type, TTL, hops and payload."""
 
 HEADERS = b"User-Agent: conform\r\nX-Ultrapeer: True\r\nX-Query-Routing: 0.1\r\n\r\n"
 GGEP = b"\xc3\x82BH\x40"
-"""An extension without a value."""
+"""A GGEP extension block without a value."""
 
 
 class ServentPeer:
@@ -526,7 +526,7 @@ class ServentPeer:
         to = self.line.address
         with socket.socket(self.line.socket.family) as stream:
             stream.settimeout(STREAM_S)
-            with suppress(OSError):  # not every system has so many hosts
+            with suppress(OSError):  # not every system has several loopback addresses
                 stream.bind((f"127.0.0.{place + 1}", 0))
             try:
                 stream.connect(to)
@@ -556,7 +556,7 @@ def _greeted(stream: socket.socket, offer: bytes) -> bytes:
     stream.sendall(offer)
     lines = b""
     while not lines.endswith((b"\n\n", b"\n\r\n")):
-        lines += _read(stream, 1)  # what follows is no text
+        lines += _read(stream, 1)  # byte by byte: binary data follows
     return lines
 
 
@@ -600,7 +600,7 @@ class Neighbor:
         return heard
 
     def last(self, kind: Kind, guid: bytes) -> Carried:
-        """Return the next message of this kind and id."""
+        """Return the next message with this type and id."""
         return self.hear(kind, guid)[-1][1]
 
     def ping(self, data: bytes = b"") -> bytes:

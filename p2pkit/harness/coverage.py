@@ -35,7 +35,7 @@ def reached(cluster: Cluster, steps: Iterable[Step], hit: Iterable[Aim]) -> Reac
 def count(
     protocol: type[Any], aims: Iterable[Aim], runs: Sequence[Reached]
 ) -> dict[str, dict[str, int]]:
-    """Count the runs that reached each thing, including what none of them reached."""
+    """Count the runs that reached each item, including items with a count of zero."""
     counts = Counter[tuple[str, str]]()
     for one, times in Counter(runs).items():
         counts.update(dict.fromkeys(one, times))
@@ -51,7 +51,7 @@ def count(
 
 
 def _events_of(protocol: type[Any]) -> set[str]:
-    """Return the events defined beside a protocol, and those that its methods name."""
+    """Return the events that a protocol's module defines or its methods refer to."""
     found = set()
     for base in protocol.__mro__:
         for method in vars(base).values() if base is not Protocol else ():

@@ -1,4 +1,4 @@
-"""The trial of eDonkey: downloads among crashes, partitions and a corrupt source."""
+"""A fault-injection test of eDonkey: crashes, partitions and a corrupt source."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class TrialPeer(Edonkey):
     """A peer whose methods refer to the one file of the trial."""
 
     def seed(self, is_intact: bool) -> None:
-        """Share the file; or zeros, under the file's hashes."""
+        """Share the file; unless `is_intact`, serve zeros under its hashes."""
         self.share("file", CONTENT)
         if not is_intact:
             for file in self.files.values():
@@ -36,7 +36,7 @@ class TrialPeer(Edonkey):
 
 
 def all_download(run: Any) -> Verdict:
-    """Check that every peer can get the true file once the faults have ended."""
+    """Check that every peer can download the intact file after the faults end."""
     run[SEEDER].seed(True)  # a crash loses what was shared from memory
     names = [run[i].name for i in range(FIREWALLED, len(run))]
     calls = [(one, "get", ()) for one in names]

@@ -38,7 +38,7 @@ BEGIN, END = '<script type="text/plain" id="case">', "</script>"
 
 
 class Drawn(NamedTuple):
-    """A run as two pictures over one time: calls, and messages between nodes."""
+    """Two diagrams of a run on one time axis: calls, and messages between nodes."""
 
     calls: str
     messages: SpaceTime
@@ -88,7 +88,7 @@ def write(
 
 
 def _is_complete(overlay: Snapshot) -> bool:
-    """Return whether a graph shows nothing: all live nodes are linked, or none are."""
+    """Return whether a graph is trivial: all live nodes are linked, or none are."""
     alive = {one.address for one in overlay.alive}
     known = [{x.to.address for x in one.edges} for one in overlay.alive]
     return not any(known) or all(len(alive - one) <= 1 for one in known)
@@ -104,7 +104,7 @@ def overlay_when_broken(trial: Trial, played: Played) -> Snapshot | None:
         return None
 
     def look(cluster: Any) -> None:
-        if cluster.now() == broke_s:  # of several things at that time, the last
+        if cluster.now() == broke_s:  # keep the last of simultaneous events
             seen[:] = [cluster.snapshot()]
 
     watching = trial.of(trial.protocol)
@@ -164,7 +164,7 @@ def _own_lines(trial: Trial, case: Case) -> str:
 
 
 def _own_files(protocol: type[Any]) -> set[str]:
-    """Return the files that a protocol's class and its bases are written in."""
+    """Return the source files of a protocol's class and its bases."""
     bases = (x for x in protocol.__mro__ if x is not Protocol and x.__module__ != AIO)
     found = (value for one in bases for value in vars(one).values())
     return {
@@ -191,8 +191,8 @@ def same_again(trial: Trial, seed: int) -> Verdict:
         )
         raise LabError(reason)
     name, own, remark = "the same seed gives the same run", hash_seed(), ""
-    there = _story_elsewhere(trial, seed, 2 if own == 1 else 1)  # sets in another order
-    here = _story(unpack(pack(trial)), seed)  # with what its functions began with
+    there = _story_elsewhere(trial, seed, 2 if own == 1 else 1)  # a different set order
+    here = _story(unpack(pack(trial)), seed)  # a fresh copy, with its initial state
     if here != there and own is not None and is_asyncio(trial.protocol):
         there = _story_elsewhere(trial, seed, own)
         remark = (
@@ -223,7 +223,7 @@ def _story_elsewhere(trial: Trial, seed: int, hashes: int) -> list[Any]:
 
 
 def _story(trial: Trial, seed: int) -> list[tuple[float, str, bytes]]:
-    """Return all that happens in a run, in order of time."""
+    """Return all messages and events of a run, in time order."""
     played = trial.play(seed, watched=True)
     told = [
         (one.at_s, f"{one.source} sends {one.kind} to {one.target}", one.data)
@@ -241,7 +241,7 @@ IMPURE = ("random.py", "uuid.py", "secrets.py")
 
 
 def _cause(trial: Trial, seed: int) -> str:
-    """Return where a protocol uses its own clock or randomness, or suspect a set."""
+    """Locate a protocol's use of a real clock or unseeded RNG; else blame a set."""
     if is_asyncio(trial.protocol):
         # Its clocks and generators are simulated.
         return "the order of a set, a module's globals, or randomness in a C library"
@@ -273,7 +273,7 @@ def _cause(trial: Trial, seed: int) -> str:
                 return
         elif event == "call" and code.co_filename.endswith(IMPURE):
             if frame.f_locals.get("self", shared) is not shared:
-                return  # a generator that was given a seed, such as that of the node
+                return  # a seeded generator, such as the node's
             said = code.co_qualname if hasattr(code, "co_qualname") else code.co_name
         else:
             return

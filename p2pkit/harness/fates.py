@@ -1,7 +1,7 @@
-"""Fates: what becomes of each message of a trial, decided one by one, and kept.
+"""Per-message network faults: each message's delay or loss is drawn and recorded.
 
-What it shows: a run that shall become smaller must stay the same where it is not cut.
-So no message draws from a generator that others draw from, too.
+What it shows: shrinking needs the rest of a run to stay the same when a step is
+removed. So no two messages draw from the same random stream.
 Read next: ``trial.py``.
 """
 
@@ -21,21 +21,21 @@ from p2pkit.faults import Chance, Link, Packet
 from p2pkit.faults import Verdict as Fate
 
 Odd = tuple[Address, Address, int, tuple[float, ...], bool]
-"""A message with a fate of its own: from, to, which of theirs it is, from 1; after how
-many seconds each copy arrives; and whether a bit of it is flipped."""
+"""A message with an explicit fate: source, destination, number on that link (from 1),
+each copy's delay in seconds, and whether a bit is flipped."""
 
 
 class Dice(Random):
-    """A generator that is quickly begun anew, as it is for each message.
+    """A random generator that is cheap to reseed, as it is for each message.
 
-    A linear congruence of 64 bits, that of Knuth's MMIX; the usual one takes longer to
-    begin than for all that a message draws.
+    A 64-bit linear congruential generator with the constants of Knuth's MMIX; seeding
+    the standard one takes longer than all the draws for a message.
     """
 
     __slots__ = ("state",)
 
     def seed(self, a: Any = None, version: int = 2) -> None:
-        """Begin anew with a whole number."""
+        """Reseed with an integer."""
         self.state = a or 0
 
     def random(self) -> float:
@@ -47,23 +47,23 @@ WORD = (1 << 64) - 1
 
 
 class Way:
-    """From one node to another: a mark of its own, and what became of its messages."""
+    """One directed link's hash, and the fates of its messages so far."""
 
     __slots__ = ("at_s", "fates", "mark", "place")
 
     def __init__(self, mark: int) -> None:
         self.mark, self.fates = mark, list[Fate]()
-        self.at_s, self.place = 0.0, 0  # of the latest, among those of one moment
+        self.at_s, self.place = 0.0, 0  # last send time, and index at that time
 
 
 class Book:
-    """What decides the fate of each message of a run, and the fates so far.
+    """The source and record of every message's fate (delay, loss) in a run.
 
-    The fate of a message hangs on the message alone: who sends it to whom, and when. So
-    a step that is left out changes nothing for messages that have no part in it.
+    A fate depends only on the message's sender, receiver and send time, so removing a
+    step does not affect unrelated messages.
 
-    `luck`: begins all chance. `usual_s`: how long messages take that are not `odd`;
-    without it, chance decides of each.
+    `luck`: the random seed. `usual_s`: the delay of all messages not listed in `odd`;
+    without it, every fate is random.
     """
 
     def __init__(
@@ -73,7 +73,7 @@ class Book:
         self.usual = None if usual_s is None else Fate((usual_s,))
         self.odd = {one[:3]: Fate(one[3], "lost", one[4]) for one in odd}
         self.ways: dict[tuple[Address, Address], Way] = {}
-        # Of each odd message: when it was sent, and its place among those of that time
+        # For each message in `odd`: its send time, and its index at that time
         self.sent: dict[tuple[Address, Address, int], tuple[float, int]] = {}
 
     def count(self) -> int:
@@ -81,7 +81,7 @@ class Book:
         return sum(len(way.fates) for way in self.ways.values())
 
     def fates(self) -> dict[tuple[Address, Address, int], Fate]:
-        """Return what became of each message, by sender, receiver, and number."""
+        """Return each message's fate, by sender, receiver and number."""
         return {
             (*pair, number): fate
             for pair, way in self.ways.items()
@@ -90,13 +90,13 @@ class Book:
 
 
 class Booked(Link, frozen=True, kw_only=True):
-    """A link on which a `Book` decides."""
+    """A link whose message fates are decided by a `Book`."""
 
     book: Book
 
     @property
     def fixed_delay_s(self) -> float | None:
-        """None: each message is asked about."""
+        """None, so that `judge` is called for every message."""
         return None
 
     def judge(self, packet: Packet, rng: Chance) -> Fate:
@@ -118,7 +118,7 @@ class Booked(Link, frozen=True, kw_only=True):
         return found
 
     def __deepcopy__(self, memo: dict[int, Any]) -> Booked:
-        """Keep the book: a plan copies its links, and there is one book a run."""
+        """Share the book: a plan copies its links, but a run has only one book."""
         return replace(
             self,
             latency=deepcopy(self.latency, memo),

@@ -24,7 +24,7 @@ NO_STORM = "no message storm or timer loop"
 ANSWERS = "the system answers its clients"
 
 MIN_ATTEMPTS = 10
-"""Calls of one method, none successful, from which that is not put down to chance."""
+"""Minimum calls of one method, all unsuccessful, that count as unresponsive."""
 
 SAMPLE_S = 0.05
 """Time between two checks of the invariants on real sockets."""
@@ -126,7 +126,7 @@ def unanswered(history: Sequence[Call], steps: Sequence[Step]) -> list[Verdict]:
 
 
 class Invariants:
-    """Checks properties throughout a run; the first violation of each is kept.
+    """A monitor of properties throughout a run; it keeps each first violation.
 
     In virtual time it checks after every event. On real sockets `advance` samples.
     """
@@ -141,7 +141,7 @@ class Invariants:
             carrier.look(self._check)
 
     def advance(self, seconds: float) -> None:
-        """Let time pass while checking."""
+        """Advance the clock while checking the invariants."""
         cluster = self._cluster
         if not (self._claims and self._is_sampled):
             cluster.advance(seconds)

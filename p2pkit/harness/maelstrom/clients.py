@@ -57,21 +57,21 @@ class ClientCall(Call, frozen=True):
 
 
 class Client(NamedTuple):
-    """A client, which asks one node and has one request open at most."""
+    """A client, bound to one node, with at most one outstanding request."""
 
     name: str
     node: int
 
 
 class Clients:
-    """Drives a workload over a network.
+    """The client pool that runs a workload over a network.
 
     Attributes
     ----------
     calls : list of ClientCall
         The history, in order of invocation.
     operations : int
-        The operations that were begun; one may consist of several requests.
+        The number of operations started; one may consist of several requests.
     until_s : float
         When the last operation before the final ones may begin.
     stray_hint : str
@@ -88,7 +88,7 @@ class Clients:
         self.began_s = 0.0  # time 0 of the history, on the network's clock
         self._names = (f"c{number}" for number in count())
         self._msg_ids, self._seqs = Counter[str](), count(1)
-        # By client: its open request's msg_id, what takes the reply, and the timeout
+        # By client: the pending request's msg_id, reply callback and timer
         self._open: dict[str, tuple[int, Callable[[Body | None], None], Timer]] = {}
         self._ready: dict[str, Process] = {}
         self._idle: list[Client] = []
@@ -97,7 +97,7 @@ class Clients:
         network.on_start, network.on_reply = self._init, self._on_reply
 
     def now(self) -> float:
-        """Return the time of the history."""
+        """Return the seconds since the history began."""
         return self._network.now() - self.began_s
 
     def is_ready(self, name: str) -> bool:
@@ -105,7 +105,7 @@ class Clients:
         return self._ready.get(name, False) is self._network.processes.get(name)
 
     def is_done(self) -> bool:
-        """Return whether the time limit has passed, and no request is open."""
+        """Return whether the time limit has passed and no operation is pending."""
         return not self._busy and self.now() >= self.until_s
 
     # Requests and replies.
@@ -213,7 +213,7 @@ class Clients:
             self._begin_operation(Client(next(self._names), node), final())
 
     def _on_due(self) -> None:
-        """Let an idle client begin an operation; if none is idle, the next one."""
+        """Start an operation on an idle client, or on the next to become idle."""
         if self.operations >= self._options.max_operations:
             self.until_s = min(self.until_s, self.now())
         self._is_due = self.now() < self.until_s
@@ -267,7 +267,7 @@ class Clients:
     def _end(
         self, client: Client, script: Script, place: int, outcome: Outcome, result: Any
     ) -> None:
-        """Record the end of a call, and let its client go on."""
+        """Record the outcome of a call, and resume its client's script."""
         call = replace(self.calls[place], outcome=outcome, result=result)
         if outcome != "unknown":
             call = replace(call, ended_s=self.now(), ended_seq=next(self._seqs))

@@ -63,19 +63,19 @@ class ByHand(Step, frozen=True):
                 return f"[{', '.join(map(named, value))}]"
             return names[value] if type(value) is int else str(value)
 
-        # Keywords say what changes; the arguments beside them, what stays.
+        # Keyword arguments hold the changes; positional ones, what is unchanged.
         given = [f"{x}={y}" for x, y in entry.kwargs.items()] or map(named, entry.args)
         do = entry.function.__name__
         return cls(max(0.0, entry.before.at_s - began_s), do, (", ".join(given),))
 
     @property
     def nodes(self) -> tuple[int, ...]:
-        """None: it is drawn above all nodes."""
+        """No nodes: the step is drawn above all of them."""
         return ()
 
     @property
     def ends_s(self) -> float:
-        """Its own time: what ends a fault is another change."""
+        """The same as `at_s`: a manual fault is ended by another manual change."""
         return self.at_s
 
     def __str__(self) -> str:

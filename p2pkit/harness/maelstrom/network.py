@@ -41,21 +41,21 @@ if TYPE_CHECKING:
     from p2pkit.harness.maelstrom.options import Options
 
 TICK_S = 0.05
-"""Time between two frames of the live view, and two looks at processes and logs."""
+"""Interval between live view frames, and between polls of processes and logs."""
 
 MAX_LAG_S = 0.25
-"""Maximum time that a stall of the harness, as by Ctrl-Z, takes from the clock. It must
-not use up a timeout, a fault or the recovery time while messages wait in a pipe."""
+"""Maximum clock time charged for a stall of the harness, as by Ctrl-Z. A stall must not
+use up a timeout, a fault or the recovery time while messages wait in a pipe."""
 
 NO_CRASH, PROTOCOL = "no node crashes", "nodes follow the protocol"
 
 
-class Aborted(Exception):  # no P2PError: it becomes a verdict
-    """A node did something that ends the test; the arguments are claim and detail."""
+class Aborted(Exception):  # not a P2PError: it becomes a verdict
+    """Raised when a node's behavior ends the test; arguments: property and detail."""
 
 
 class Member(Protocol):
-    """A node or service as the cluster sees it; it hands everything to `network`."""
+    """The cluster's proxy for a node or service; it delegates to `network`."""
 
     network: ClassVar[Network]
     _name = ""
@@ -87,7 +87,7 @@ class Member(Protocol):
 
 
 class Network:
-    """Runs the processes, and routes their messages; a context manager.
+    """A context manager that runs the processes and routes their messages.
 
     Attributes
     ----------
@@ -99,7 +99,7 @@ class Network:
         Messages sent, under ``clients`` if a client sent or received them, else under
         ``servers``.
     failure : Exception or None
-        What ends the test early.
+        The error that ends the test early.
     max_lag_s : float
         The longest time by which a delivery or timer was late.
     stalls_s : list of float
@@ -170,7 +170,7 @@ class Network:
         return {one.address: one.name for one in self.cluster.run.seats}
 
     def peers_of(self, name: str) -> list[Contact]:
-        """Return the members that one has sent to."""
+        """Return the members that `name` has sent messages to."""
         return list(self._peers.get(name, ()))
 
     def now(self) -> float:
@@ -184,7 +184,7 @@ class Network:
         return timer
 
     def abort(self, claim: str, detail: str) -> None:
-        """Have `run_until` raise `Aborted`, unless there is an earlier reason."""
+        """Make `run_until` raise `Aborted`, unless a failure is already recorded."""
         self.failure = self.failure or Aborted(claim, detail)
 
     def run_until(self, condition: Callable[[], bool]) -> None:
@@ -215,7 +215,7 @@ class Network:
             events = self._selector.select(min(wait_s, TICK_S))
 
     def _note_backlog(self, events: list[tuple[selectors.SelectorKey, int]]) -> None:
-        """Notice messages that are late because they wait in a node's full stdout."""
+        """Detect messages that are delayed in a node's full stdout pipe."""
         now_s = self.now()
         self._full_s = {
             key.data: self._full_s.get(key.data, now_s)
@@ -353,7 +353,7 @@ class Network:
         self.after(0.0, lambda: self.on_start(name))
 
     def change(self, name: str, state: NodeState) -> None:
-        """Let a node's process follow its state in the cluster."""
+        """Kill, pause or resume a node's process to match its cluster state."""
         process = self.processes.get(name)
         if process is None:
             return

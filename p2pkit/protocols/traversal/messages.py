@@ -56,7 +56,7 @@ class Registered(Message, frozen=True):
 
 
 class Introduce(Message, frozen=True, omit_defaults=True):
-    """To a rendezvous node: tell a peer and me where the other is."""
+    """A request that a rendezvous node introduce the sender and `peer`."""
 
     name: Where
     peer: Where
