@@ -29,7 +29,7 @@ from p2pkit.observe.calls import shown
 
 
 class Installed:
-    """Rules that hold on every node until `remove`, or until a ``with`` ends."""
+    """Fault rules that apply to all nodes until `remove`, or the end of a ``with``."""
 
     def __init__(self, run: Run, rules: Iterable[Rule]) -> None:
         self._run, self.rules = run, require_rules(rules)
@@ -39,7 +39,7 @@ class Installed:
 
     @recorded
     def remove(self) -> None:
-        """Take these rules out everywhere; twice does nothing."""
+        """Remove these rules from all nodes; does nothing if already removed."""
         ours = {id(rule) for rule in self.rules}
         left = tuple(rule for rule in self._run.rules if id(rule) not in ours)
         if len(left) != len(self._run.rules):
@@ -58,10 +58,10 @@ class Installed:
 
 
 def partition(run: Run, groups: Sequence[Iterable[int]]) -> Installed:
-    """Split the nodes, given by their places, into groups that do not hear each other.
+    """Partition the nodes, given by index, into groups that cannot communicate.
 
-    Raises `ClusterError` if a node stands in two groups, or there are not two groups
-    with nodes.
+    Raises `ClusterError` if a node is in two groups, or if fewer than two groups are
+    non-empty.
     """
     try:
         members = [[run.seat_at(index) for index in group] for group in groups]
@@ -86,14 +86,14 @@ def partition(run: Run, groups: Sequence[Iterable[int]]) -> Installed:
 
 
 def heal(run: Run) -> None:
-    """Take every rule out; the link stays."""
+    """Remove all fault rules; the link model stays."""
     run.rules = ()
     run.obey_plan()
     run.newsroom.end_all(Installed)
 
 
 def note_link(run: Run, link: Link | None, usual: Link | None) -> None:
-    """Note which link holds, unless it is the one of the beginning."""
+    """Show the link model in the live view, unless it is the initial one."""
     if link is None or link == usual:
         run.newsroom.end("link")
         return
@@ -105,7 +105,7 @@ def note_link(run: Run, link: Link | None, usual: Link | None) -> None:
     run.newsroom.begin("link", f"link: {', '.join(changed) or 'as usual'}")
 
 
-# Steps: what is done to a run, and when.
+# Steps: scheduled calls and faults.
 
 
 class Step(msgspec.Struct, frozen=True):
@@ -187,7 +187,7 @@ class Step(msgspec.Struct, frozen=True):
         if self.do == "call":
             try:
                 run.call(self.args[0], self.args[1], tuple(self.args[2:]), {})
-            except ClusterError:  # the history has the call of a node that is down
+            except ClusterError:  # a call to a dead node is recorded in the history
                 if run.seat_at(self.args[0]).state == "alive":
                     raise
             return
@@ -207,30 +207,30 @@ def _require_seconds(at_s: float, lasts_s: float) -> None:
 
 
 End = Callable[[], None]
-"""Ends a fault."""
+"""A function that ends a fault."""
 
 
 class Fault(NamedTuple):
     """A kind of fault."""
 
-    says: str  # what it is, for people: ``{0}`` are the nodes, ``{1}`` is how much
-    # Takes a run, nodes, and how much; returns what ends it
+    says: str  # its description: ``{0}`` is the nodes, ``{1}`` the magnitude
+    # Takes a run, the nodes and the magnitude; returns a function that ends the fault
     begin: Callable[..., End | None]
-    nodes: int | None = 0  # how many nodes it befalls; any number if None
-    # How much is drawn, at least and at most, and how much there can be
+    nodes: int | None = 0  # number of affected nodes; any if None
+    # The magnitude's range for random draws, then its allowed range
     much: tuple[float, float, float, float] | None = None
-    downs: bool = False  # whether its node can do nothing meanwhile
+    downs: bool = False  # whether the node is down during the fault
 
     def draw(self, rng: Rng, nodes: Sequence[int]) -> tuple[Any, ...]:
-        """Draw whom of these it befalls, and how much."""
+        """Draw the affected nodes from `nodes`, and the magnitude."""
         some = self.nodes
-        if some is None:  # a part of them, so that there is another
+        if some is None:  # a proper subset, so that others remain
             some = rng.randrange(1, max(2, len(nodes)))
         who = sorted(rng.sample(nodes, some))
         return *who, *([round(rng.uniform(*self.much[:2]), 2)] if self.much else [])
 
     def require(self, step: Step) -> None:
-        """Raise `ClusterError` unless the arguments are those of this fault."""
+        """Raise `ClusterError` unless a step's arguments are valid for this fault."""
         counted = ["", "a node", "a sender and a receiver"]
         takes = ["some nodes" if self.nodes is None else counted[self.nodes]]
         rest = step.args[len(step.nodes) :]
@@ -289,7 +289,7 @@ def _cut(run: Run, *nodes: int) -> End:
 
 
 def _sever(run: Run, *nodes: int) -> End:
-    if run.is_virtual:  # on loopback, next to nothing is in flight
+    if run.is_virtual:  # on loopback, almost nothing is in flight
         ours, theirs = _parts(run, nodes)
         for sources, targets in (ours, theirs), (theirs, ours):
             for entry in _in_flight(run, sources, targets):
@@ -310,7 +310,7 @@ def _delay(run: Run, source: int, to: int, by_s: float, keeps: bool = False) -> 
 
 
 def _in_flight(run: Run, sources: set[Address], targets: set[Address]) -> list[Any]:
-    """Return the datagrams that are on their way from some nodes to others."""
+    """Return the datagrams in flight from `sources` to `targets`."""
     flying = _scheduler(run).deliveries()
     return [one for one in flying if one[3] in sources and one[2] in targets]
 
@@ -340,15 +340,15 @@ def _slow(run: Run, node: int, by_s: float) -> End:
 
 
 def _worse(field: str) -> Callable[..., End]:
-    """Return a fault that changes one thing about every link."""
+    """Return a fault that degrades one property of every link."""
     return lambda run, much: Installed(run, [Impairment(field, much)]).remove
 
 
 FLAP_S = 0.2
-"""How long a cut that comes and goes stays, and stays away."""
+"""The length of each on and off interval of a flapping partition."""
 
 SHORTEST = 0.01
-"""The shortest fault, as a share of the longest; in between all scales are alike."""
+"""The shortest fault as a fraction of the longest; durations are log-uniform."""
 
 ODDS = 0.1, 0.6, 0.0, 1.0
 SECONDS = 0.1, 1.0, 0.0, 60.0
@@ -467,11 +467,11 @@ class Chaos(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Following:
-    """Makes scheduled calls in a run, until `stop`.
+    """Runs a schedule of calls in a run, until `stop`.
 
-    `calls`: pairs of seconds from now, in ascending order, and the function to call.
-    If one fails, the cluster's next `advance`, call or `close` raises that error.
-    `began_s`: the time of the run from which the seconds count, if not from now.
+    `calls` holds (seconds, function) pairs in ascending order, counted from the run's
+    time `began_s`, by default now. If a call fails, the cluster's next `advance`, call
+    or `close` raises its error.
     """
 
     def __init__(
@@ -486,7 +486,7 @@ class Following:
         self._timer: Timer | None = None
         self._is_over = False
         carrier: Any = run.carrier
-        # A virtual timer already runs in its thread's turn, so it needs no lock.
+        # A virtual timer already runs under the carrier's lock, so it takes none.
         self._clock = carrier.simulation.scheduler if run.is_virtual else carrier
         self._ring = self._do if run.is_virtual else self._do_in_turn
         self._due_s = self._began_s
@@ -543,14 +543,14 @@ def follow(run: Run, steps: Iterable[Step]) -> Following:
     return Following(run, ((one.at_s, partial(one.begin, run)) for one in plan))
 
 
-# Churn: nodes go and come by a model.
+# Churn: nodes leave and rejoin according to a model.
 
 
 class Model(Protocol):
-    """Who goes and comes, see `faults.churn`."""
+    """A churn model, see `faults.churn`."""
 
     def changes(self, rng: Rng, nodes: list[int], until_s: float) -> Iterator[Change]:
-        """Yield the changes in order of time, from 0 on."""
+        """Yield the departures and joins in time order, starting at 0."""
         ...
 
 
@@ -559,9 +559,9 @@ def load_trace(
 ) -> tuple[Measured, list[int]]:
     """Return a churn trace, and the indices of the nodes that replay it.
 
-    `source`: a path, a DataFrame, or a trace that is already read. Nodes are matched by
-    name or number. If the trace has other names, the nodes from the second on stand in
-    for them, so that there is always one to join through.
+    `source` is a path, a DataFrame, or a parsed trace. Nodes are matched by name or
+    number. If the trace uses other names, they are assigned to the nodes from the
+    second on, so that the first is always available for bootstrapping.
     """
     from p2pkit.observe.inputs import read_churn
 
@@ -593,13 +593,13 @@ def load_trace(
 
 
 class Churning:
-    """Nodes go and come inside the ``with`` block; made by `Cluster.churn`.
+    """Applies churn inside the ``with`` block; created by `Cluster.churn`.
 
-    On real sockets it happens as time passes, in virtual time whenever that moves, and
-    there it is the same for the same seed. Who is already gone, or paused, is left as
-    it is. Nodes that are gone at the end stay so.
+    On real sockets it runs in real time. In virtual time it runs as time advances, and
+    is determined by the seed. It does not kill nodes that are already dead or paused,
+    and nodes that are down at the end stay down.
 
-    `killed`, `restarted`: what was done so far.
+    `killed` and `restarted` count the changes applied so far.
     """
 
     def __init__(self, run: Run, model: Model, nodes: list[int]) -> None:

@@ -1,4 +1,4 @@
-"""What the caller asked for, checked once and before anything starts."""
+"""The arguments of a `Cluster`, validated once before anything starts."""
 
 from __future__ import annotations
 
@@ -52,32 +52,32 @@ if TYPE_CHECKING:
 CarrierName = Literal["real", "virtual"]
 
 LIMIT_S: dict[CarrierName, float] = {"real": 60.0, "virtual": 600.0}
-"""How long things may take if not said; virtual seconds cost nobody's patience."""
+"""Default timeouts by backend; longer in virtual time, where waiting is cheap."""
 
 PROCESSES = 4
-"""Host processes if not said: enough to be several, few enough for two cores."""
+"""Default number of host processes: several, but few enough for two cores."""
 
 Wanted = Literal["auto", "none"] | bool
 
 
 class Options(msgspec.Struct, frozen=True, kw_only=True):
-    """The arguments of a `Cluster`, see there."""
+    """The validated arguments of a `Cluster`, which documents them."""
 
     nodes: int
     processes: int
-    fills_cores: bool  # whether there is rather one process a core of all machines
+    fills_cores: bool  # whether to run one process per core of all machines instead
     carrier: CarrierName
     addresses: Kind
     port: int | None
     outside: tuple[Address, ...]
     overlay: Overlay | None
-    is_given: bool  # whether the caller has asked for that overlay, and not the class
+    is_given: bool  # whether the caller chose the overlay, rather than the class
     folder: Path | None
     progress: Wanted
     timeout_s: float
     launcher: Launcher | DaskLauncher | None
     network: Network
-    routers: dict[str, Any] | None = None  # as a run folder notes them
+    routers: dict[str, Any] | None = None  # as recorded in a run folder
 
 
 def make_options(
@@ -94,11 +94,10 @@ def make_options(
     network: str,
     **rest: Any,
 ) -> Options:
-    """Return the arguments checked, with what was left out filled in.
+    """Validate the arguments, and fill in the defaults.
 
-    `usual`: the topology that the protocol's class names, if nobody gives another.
-    Raises `ClusterError` if one of them makes no sense; the sentence says which and
-    what would.
+    `usual` is the protocol class's default topology. Raises `ClusterError` for an
+    invalid argument, with a message that names it and says what would be valid.
     """
     if nodes is not None:
         nodes = whole("nodes", nodes)
@@ -122,7 +121,7 @@ def make_options(
         reason = f"{nodes} nodes run in 1 to {nodes} processes, not in {processes}"
         raise ClusterError(reason)
     runs_on: CarrierName = _one_of("carrier", carrier, "real", "virtual")
-    # Virtual time binds nothing: its nodes have the same addresses on every system.
+    # Virtual time binds no sockets, so its addresses are the same on every system.
     one_each = "own" if runs_on == "virtual" else default_kind()
     kind = _one_of("addresses", addresses or one_each, "own", "shared")
     where: Network = _one_of("network", network, "host", "private")
@@ -155,7 +154,7 @@ def make_task(
     link: Any,
     options: Options,
 ) -> Task:
-    """Return what every host is told, checked."""
+    """Validate and return the `Task` that is sent to every host."""
     require_protocol(protocol_class)
     if isinstance(protocol_class.codec, MsgpackCodec):
         protocol_class.codec.reported.clear()
@@ -185,7 +184,7 @@ def make_task(
 
 
 def require_protocol(kind: Any) -> None:
-    """Raise `ClusterError` if nodes cannot run a class; say what it lacks."""
+    """Raise `ClusterError`, naming what is missing, if `kind` is not a protocol."""
     name = getattr(kind, "__name__", repr(kind))
     if not (
         isinstance(kind, type)
@@ -223,11 +222,11 @@ FACE = (
     "Config", "carrier", "choose_id", "bootstrap", "maintain", "neighbors", "inspect",
     "save", "restore", "stop",
 )  # fmt: skip
-"""What drivers and clusters ask of a class besides its codec and `receive`."""
+"""The attributes that a protocol class needs besides `codec` and `receive`."""
 
 
 def require_rules(rules: Iterable[Rule]) -> tuple[Rule, ...]:
-    """Return the rules as a tuple; raise `ClusterError` for what is none."""
+    """Return the rules as a tuple; raise `ClusterError` if one is not a rule."""
     is_one = not isinstance(rules, Iterable)
     found: tuple[Any, ...] = (rules,) if is_one else tuple(rules)
     for one in found:
@@ -238,14 +237,14 @@ def require_rules(rules: Iterable[Rule]) -> tuple[Rule, ...]:
 
 
 def require_link(link: Any) -> None:
-    """Raise `ClusterError` for what is no link; None is the usual one."""
+    """Raise `ClusterError` unless `link` is a `Link`, or None for the default."""
     if link is not None and not isinstance(link, Link):
         reason = f"link is a Link, such as Link(loss=0.1), not {brief(link)}"
         raise ClusterError(reason)
 
 
 def require_condition(condition: Any) -> None:
-    """Raise `ClusterError` for what cannot be asked whether it holds."""
+    """Raise `ClusterError` unless `condition` is callable."""
     if not callable(condition):
         reason = (
             "condition is a function that is given the cluster, such as "
@@ -265,7 +264,7 @@ def _require_launcher(launcher: Any) -> None:
 
 
 def _require_private(carrier: str, bootstrap: Sequence[Any], rest: Any) -> None:
-    """Raise `ClusterError` if something else forbids a private network."""
+    """Raise `ClusterError` if another option conflicts with a private network."""
     if carrier == "virtual":
         reason = (
             "a private network requires real sockets: leave out network= or "
@@ -301,7 +300,7 @@ def _given(
 
 
 def _addresses(bootstrap: Any) -> tuple[Address, ...]:
-    """Read addresses, or a single one."""
+    """Parse one address or a list of addresses."""
     match bootstrap:
         case str():
             return (parse_address(bootstrap),)
@@ -321,9 +320,9 @@ def _folder(path: Any) -> Path | None:
 
 
 def seconds(what: str, value: Any, usual: float | None = None) -> float:
-    """Return a span of time; for None the usual one, if there is one.
+    """Validate a duration in seconds; None gives the default `usual`, if any.
 
-    Raises `ClusterError` if it is no number of seconds from 0 on.
+    Raises `ClusterError` unless it is a finite, non-negative number.
     """
     if value is None and usual is not None:
         return usual
@@ -338,7 +337,7 @@ def seconds(what: str, value: Any, usual: float | None = None) -> float:
 
 
 def whole(what: str, value: Any) -> int:
-    """Return a number; raise `ClusterError` with a sentence for what is none."""
+    """Return `value` as an integer; raise `ClusterError` if it is not one."""
     try:
         return operator.index(value)
     except TypeError:
@@ -368,7 +367,7 @@ def _one_of(what: str, value: str, *allowed: str) -> Any:
     return value
 
 
-# Who is linked to whom from the start, where a topology is given.
+# The initial overlay, when a topology is given.
 
 Topology = str | os.PathLike[str] | Iterable[tuple[Any, Any]] | Any
 """A name, a file, pairs of nodes as `core.topologies` makes them, or a graph."""
@@ -378,31 +377,31 @@ NAMED: dict[str, Callable[[int], topologies.Links]] = {
     "ring": topologies.ring,
     "tree": topologies.tree,
 }
-"""The topologies that need nothing but a number of nodes."""
+"""The built-in topologies, whose only parameter is the number of nodes."""
 
 NODES = 32
-"""Nodes of a cluster if neither a number nor a graph says how many."""
+"""Default number of nodes, if neither ``nodes=`` nor a graph determines it."""
 
 
 class Overlay(NamedTuple):
-    """What a topology comes to: the name of each node, and its neighbors' places."""
+    """A resolved topology: the name of each node, and its neighbors' indexes."""
 
     names: tuple[str, ...]
     linked: Linked
 
     @property
     def degree(self) -> int:
-        """How many links the node has that has most."""
+        """The maximum node degree."""
         return max(map(len, self.linked))
 
 
 def make_overlay(topology: Topology, nodes: int | None) -> Overlay:
-    """Return whom each node is linked to, and what the nodes are called.
+    """Resolve a topology into node names and adjacency lists.
 
-    `topology`: ``complete``, ``ring`` or ``tree``; the path of a file; pairs; or a
-    graph. A link goes both ways, given once or twice. `nodes`: how many there are to
-    be; None for as many as the topology has. Raises `ClusterError` if there is no such
-    topology, or it is not one of this many nodes.
+    `topology` is ``complete``, ``ring`` or ``tree``, a file path, pairs, or a graph.
+    Links are undirected and may be given once or twice. `nodes` is the required number
+    of nodes, or None to take it from the topology. Raises `ClusterError` if the
+    topology is unknown or has a different number of nodes.
 
     Examples
     --------
@@ -452,7 +451,7 @@ def _read_graph(source: Any) -> Any:
 
 def _of_pairs(topology: Any, nodes: int | None) -> Overlay:
     try:
-        if isinstance(topology, Mapping):  # the neighbors of each
+        if isinstance(topology, Mapping):  # adjacency lists
             topology = [(a, b) for a, xs in topology.items() for b in _pair(xs)]
         pairs = [(a, b) for a, b in map(_pair, topology)]
         labels = list(dict.fromkeys(itertools.chain.from_iterable(pairs)))
@@ -470,7 +469,7 @@ def _of_pairs(topology: Any, nodes: int | None) -> Overlay:
     numbers = [_number(one) for one in labels]
     if nodes is not None and all(one is not None and one < nodes for one in numbers):
         kind = type(labels[0]) if labels else int
-        labels = list(map(kind, range(nodes)))  # those without links are there too
+        labels = list(map(kind, range(nodes)))  # include nodes without links
     size = len(labels) if nodes is None else nodes
     for a, b in pairs:
         if a == b or len(labels) != size:
@@ -484,13 +483,13 @@ def _of_pairs(topology: Any, nodes: int | None) -> Overlay:
 
 
 def _pair(one: Any) -> Any:
-    if isinstance(one, str):  # two letters are no pair of nodes
+    if isinstance(one, str):  # a two-letter string is not a pair of nodes
         raise TypeError(one)
     return one
 
 
 def _number(label: Any) -> int | None:
-    """Return the number that a node is called by, be it in digits; None if it is not.
+    """Return a node label as an integer, if it is one or spells one; else None.
 
     Examples
     --------
@@ -504,7 +503,7 @@ def _number(label: Any) -> int | None:
 
 
 def _overlay(labels: Sequence[Any], pairs: Iterable[tuple[Any, Any]]) -> Overlay:
-    """Name nodes and put them in order: numbers by size, and names as they come."""
+    """Name and order the nodes: numbers ascending, names in order of appearance."""
     numbers = [one for one in map(_number, labels) if one is not None]
     if len(set(numbers)) == len(labels):
         labels = [label for _, label in sorted(zip(numbers, labels, strict=True))]
@@ -526,23 +525,23 @@ def _overlay(labels: Sequence[Any], pairs: Iterable[tuple[Any, Any]]) -> Overlay
 # Run folders: settings, seed, versions and trace, so that a run can be repeated.
 
 PACKAGES = ("p2pkit", "msgspec", "pyzmq", "cloudpickle", "networkx", "uvloop")
-"""Whose versions are noted: those that a run's outcome may depend on."""
+"""The packages whose versions are recorded, since they may affect a run."""
 
 
 def private_folder() -> Path:
     """Return a new directory that only this user can enter, with a short path.
 
-    The path of a Unix socket may have 107 bytes.
+    The path of a Unix socket is limited to 107 bytes.
     """
     base = os.path.abspath(tempfile.gettempdir())
-    # ZeroMQ takes its endpoints as UTF-8, which not every file name is.
+    # ZeroMQ endpoints must be UTF-8, and not every file name is.
     fits = len(os.fsencode(base)) <= 60 and base.isprintable()
     prefix = f"p2pkit-{os.getpid()}-"
     return Path(tempfile.mkdtemp(prefix=prefix, dir=base if fits else "/tmp"))
 
 
 def note_start(folder: Path, task: Task, facts: dict[str, Any]) -> None:
-    """Write ``run.json``: what to do to have this run again."""
+    """Write ``run.json``, which holds what is needed to reproduce the run."""
     kind = task.protocol_class
     note = {
         "format": FORMAT,
@@ -566,7 +565,7 @@ def note_end(
     snapshot: Snapshot | None,
     calls: Iterable[Call],
 ) -> None:
-    """Write ``trace.msgpack``, a record after the other, the end, and hosts' log."""
+    """Write the final state, the trace (``trace.msgpack``) and the hosts' log."""
     with _keeping(folder):
         keep_end(folder, snapshot, calls)
         with (folder / "trace.msgpack").open("wb") as file:
@@ -577,7 +576,7 @@ def note_end(
 
 @contextmanager
 def _keeping(folder: Path) -> Iterator[None]:
-    """Say in a sentence which run folder the system does not let us write."""
+    """Convert an `OSError` from writing the run folder into a `ClusterError`."""
     try:
         yield
     except OSError as error:
@@ -599,13 +598,13 @@ def _versions() -> dict[str, str]:
 
 
 class Hidden:
-    """A bar that nobody sees; one of tqdm's takes as long to make as a node."""
+    """A no-op progress bar; creating a tqdm bar takes as long as creating a node."""
 
     n: float = 0
     total: float = 0
 
     def update(self, steps: float) -> None:
-        """Count some steps."""
+        """Advance the count by `steps`."""
         self.n += steps
 
     def close(self) -> None:
@@ -615,10 +614,10 @@ class Hidden:
 def progress(
     wanted: Wanted, what: str, total: int, unit: str = "node"
 ) -> tqdm[NoReturn] | Hidden:
-    """Return a bar that shows how far something is: a widget, a line, or nothing.
+    """Return a progress bar: a notebook widget, a terminal line, or a no-op.
 
-    `wanted` ({"auto", "none"} or bool): whether anything is to be shown. `what`: what
-    is done, in a word or two. `total`: how many steps it has.
+    `wanted` ("auto", "none" or a bool) says whether to show it, `what` is a short
+    label, and `total` is the number of steps.
     """
     if wanted in ("none", False) or not (_in_notebook() or sys.stderr.isatty()):
         return Hidden()
@@ -628,7 +627,7 @@ def progress(
 
 
 def _in_notebook() -> bool:
-    # Only a kernel has loaded this module, so nothing is imported to find out.
+    # A kernel has already imported IPython, so there is no need to import it here.
     shell = sys.modules.get("IPython")
     here = shell.get_ipython() if shell is not None else None
     return type(here).__name__ == "ZMQInteractiveShell"

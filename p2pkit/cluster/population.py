@@ -1,7 +1,7 @@
-"""The nodes of one driver, and the commands that a controller may give about them.
+"""The nodes of one driver, and the controller commands that act on them.
 
-The same class runs in every host process, over sockets, and in the controller itself,
-in virtual time: that is why both carriers answer alike.
+The same class runs in every host process on real sockets, and inside the controller in
+virtual time, so both backends behave the same.
 """
 
 from __future__ import annotations
@@ -40,8 +40,8 @@ from p2pkit.faults import Link, Plan, Rule
 from p2pkit.faults.nat import Home, Internet
 
 AT_ONCE = 16
-"""How many operations keep a host's loop busy, and are still answered sooner than
-peers ask again."""
+"""Concurrent operations per batch: enough to keep a host's loop busy, few enough that
+replies arrive before peers retransmit."""
 
 
 class Driver(Protocol):
@@ -51,7 +51,7 @@ class Driver(Protocol):
 
     @property
     def confined(self) -> Targets | None:
-        """Where alone nodes may send, if attackers are inside."""
+        """The only allowed destinations if the cluster has attackers, else None."""
         ...
 
     def now(self) -> float:
@@ -68,22 +68,21 @@ class Driver(Protocol):
         node_id: int | None = None,
         saved: bytes | None = None,
     ) -> Any:
-        """Construct a node and let it listen."""
+        """Create a node and start listening."""
         ...
 
     def confine(self, targets: Targets) -> None:
-        """Let nodes send to these addresses alone, from now on."""
+        """Restrict all further traffic to these addresses."""
         ...
 
 
 class Population:
-    """Carries out commands: `do` finds the method ``do_<command>``.
+    """Executes commands: `do` dispatches to the method ``do_<command>``.
 
-    `driver`: what runs the nodes. `protocol_class`, `config`: what every node is.
-    `plan`: the fault plan that the driver obeys; changed by commands. `at_once`:
-    operations in flight at once when many nodes are told to do the same.
-    `sampler_class`: the driver's tap while nodes are watched. `copy`: applied to
-    arguments and results where no process boundary copies them.
+    `driver` runs the nodes, which are instances of `protocol_class` with `config`.
+    `plan` is the driver's fault plan, which commands modify. `at_once` limits the
+    concurrent operations of a batch. `sampler_class` is the driver's tap while nodes
+    are watched. `copy` copies arguments and results if no process boundary does.
     """
 
     telemetry: Telemetry | None = None
@@ -107,7 +106,7 @@ class Population:
         self._drivers_link = plan.link
 
     def do(self, command: str, *args: Any) -> Operation[Any]:
-        """Carry out one command; its result, or its error, is the operation's."""
+        """Execute one command; the operation carries its result or its error."""
         try:
             value = getattr(self, _method_of(command))(*args)
         except P2PError as error:
@@ -121,7 +120,7 @@ class Population:
         return done
 
     def saw(self, record: Record) -> None:
-        """Hear a record of the driver: who waits for a crashed node is told."""
+        """Handle a driver's record: a crash fails the node's pending operations."""
         if isinstance(record.event, Crashed):
             self._give_up(record.node, crash_error(record.node, record.event))
 
@@ -134,13 +133,13 @@ class Population:
     def do_join(
         self, orders: list[tuple[str, list[Address]]]
     ) -> Operation[list[tuple[str, str]]]:
-        """Let nodes bootstrap; return the names of those that failed, and why."""
+        """Bootstrap nodes; return (name, error) for each that failed."""
         return self._each(
             (name, partial(self._bootstrap, name, via)) for name, via in orders
         )
 
     def do_maintain(self, names: list[str]) -> Operation[list[tuple[str, str]]]:
-        """Let nodes do one round of repair; return those that failed, and why."""
+        """Run one round of maintenance; return (name, error) for each failure."""
         return self._each((name, partial(self._maintain, name)) for name in names)
 
     def do_call(
@@ -158,7 +157,7 @@ class Population:
     def do_apply(
         self, name: str, function: Callable[..., Any], args: tuple[Any, ...]
     ) -> Any:
-        """Return ``function(protocol, *args)``; an error in it spares the node."""
+        """Return ``function(protocol, *args)``; an error does not crash the node."""
         try:
             value = function(self._protocol(name), *args)
         except P2PError:
@@ -179,42 +178,42 @@ class Population:
         return found + nat_tables(self.plan.internet, address, self.driver.now())
 
     def do_kill(self, name: str) -> bytes | None:
-        """End a node abruptly; return what it would find on its disk."""
+        """Kill a node; return its persistent state."""
         saved = self.do_save(name)
         self.nodes[name].kill()
         self._give_up(name, ClusterError(f"{name} was killed"))
         return saved
 
     def do_stop(self, name: str) -> bytes | None:
-        """Let a node say goodbye and end; return what is on its disk."""
+        """Stop a node gracefully; return its persistent state."""
         saved = self.do_save(name)
         self.nodes[name].stop()
         self._give_up(name, ClusterError(f"{name} was stopped"))
         return saved
 
     def do_save(self, name: str) -> bytes | None:
-        """Return what a node keeps on disk; None if it is dead."""
+        """Return a node's persistent state; None if it is dead."""
         if self.nodes[name].state == "dead":
             return None
         saved: bytes = self._guarded(name, self._protocol(name).save)
         return saved
 
     def do_pause(self, name: str) -> None:
-        """Freeze a node."""
+        """Pause a node."""
         self.nodes[name].pause()
 
     def do_resume(self, name: str) -> None:
-        """Let a frozen node go on."""
+        """Resume a paused node."""
         self.nodes[name].resume()
 
     def do_pace(self, name: str, pace: float) -> None:
-        """Let a node's clock run faster, or slower."""
+        """Set the rate of a node's clock."""
         self.nodes[name].set_pace(pace)
 
     def do_look(self, details: bool, names: list[str] | None = None) -> HostLook:
         """Return a snapshot of these nodes, or of all.
 
-        One whose protocol cannot tell of itself has crashed, and is dead in it.
+        A node whose `inspect` or `neighbors` raises is crashed, and appears as dead.
         """
         maker = HostLookMaker()
         for name in list(self.nodes) if names is None else names:
@@ -235,12 +234,12 @@ class Population:
         return [self.nodes[one].counters for one in names or self.nodes]
 
     def do_flush(self) -> None:
-        """Do nothing: a host has told everything by the time it answers."""
+        """Do nothing: a host sends its pending reports before any reply."""
 
     def do_plan(self, rules: Iterable[Rule], link: Link | None) -> None:
-        """Let these rules hold from the next packet on, and this link behind them.
+        """Replace the fault rules and the default link, from the next packet on.
 
-        Without a link the driver's own is put back.
+        Without a link, the driver's default is restored.
         """
         self.plan.clear()
         for rule in rules:
@@ -248,7 +247,7 @@ class Population:
         self.plan.link = link or self._drivers_link
 
     def do_route(self, homes: list[Home], public: list[Address], layer: Any) -> None:
-        """Know the routers; with settings for a `layer`, nodes get through them."""
+        """Install the NAT model; with `layer` settings, add NAT traversal to nodes."""
         from p2pkit.protocols.traversal import traversing
 
         self.plan.route(Internet(homes, public))
@@ -295,7 +294,7 @@ class Population:
         args: tuple[Any, ...] = (),
         kwargs: dict[str, Any] | None = None,
     ) -> Any:
-        """Call into a protocol; a bug in it ends its node and nothing else."""
+        """Call into a protocol; an unexpected exception crashes only its node."""
         try:
             return call(*args, **kwargs) if kwargs else call(*args)
         except P2PError:
@@ -305,7 +304,7 @@ class Population:
             raise bug_error(name, error) from None
 
     def _watched(self, name: str, operation: Operation[Any]) -> Operation[Any]:
-        """Return the operation, failing at once if its node ends before it does."""
+        """Wrap an operation so that it fails immediately if its node dies first."""
         if operation.done:
             return operation
         watched: Operation[Any] = Operation(operation.verb, operation.target)
@@ -336,10 +335,10 @@ class Population:
     ) -> Operation[list[tuple[str, str]]]:
         return Batch(self, deque(calls)).all_done
 
-    # Watching: what somebody sees live.
+    # Telemetry for the live view.
 
     def do_watch(self, sample: int) -> None:
-        """Begin to tell what changes, with so many messages of a batch looked at."""
+        """Start reporting changes, sampling `sample` messages per batch."""
         if self.telemetry is None:
             tap = self.sampler_class(self.nodes, self.driver.now, sample)
             self.telemetry = Telemetry(self.nodes, tap)
@@ -347,16 +346,16 @@ class Population:
         self.telemetry.sampler.sample = sample
 
     def do_unwatch(self) -> None:
-        """End it."""
+        """Stop reporting changes."""
         self.telemetry = self.driver.tap = None
 
     def do_listen(self, limit: int) -> int:
-        """Tell the next messages whole; return how many were sent so far."""
+        """Record the next `limit` messages; return how many were sent so far."""
         self._on.sampler.listen(limit)
         return self._on.total()
 
     def do_unlisten(self) -> None:
-        """Tell messages whole no more."""
+        """Stop recording every message."""
         self._on.sampler.unlisten()
 
     def do_sent(self) -> int:
@@ -364,7 +363,7 @@ class Population:
         return self._on.total()
 
     def do_recent(self, name: str) -> list[Sighting]:
-        """Return the last messages of a node that were looked at."""
+        """Return the most recent sampled messages of a node."""
         return self._on.sampler.recent(name)
 
     def do_traffic(self, name: str) -> list[tuple[Address, str, int, int]]:
@@ -372,7 +371,7 @@ class Population:
         return self._on.sampler.traffic(name)
 
     def news(self, budget_s: float | None = None, *, rest: bool = True) -> News | None:
-        """Return what changed; None if nothing did, or nobody watches."""
+        """Return what changed; None if nothing did, or if telemetry is off."""
         if self.telemetry is None:
             return None
         return self.telemetry.news(budget_s, rest=rest)
@@ -384,24 +383,24 @@ class Population:
             raise ClusterError(reason)
         return self.telemetry
 
-    # Attackers: other kinds of nodes, and where all may send.
+    # Attackers: additional node classes, and confinement.
 
     def do_enlist(self, number: int, kind: Kind) -> None:
         """Register another kind of node."""
         self.kinds[number] = kind
 
     def do_confine(self, addresses: list[Address]) -> None:
-        """Let every node here send to these addresses alone, from now on."""
+        """Restrict all further traffic of these nodes to the given addresses."""
         self.driver.confine(Targets(addresses))
 
     def do_conspire(self, orders: tuple[list[str], list[Contact]]) -> None:
-        """Let attackers know of each other, as those of one operator do."""
+        """Give the attackers each other's contacts, as a single operator would."""
         names, fellows = orders
         for name in names:
             self._guarded(name, partial(self._conspire, name, fellows))
 
     def do_forge(self, letters: list[tuple[Address, Address, bytes]]) -> None:
-        """Have datagrams arrive at nodes here as if their sources had sent them."""
+        """Inject datagrams into local nodes, as if their sources had sent them."""
         nodes: Iterable[Any] = self.nodes.values()
         at = {one.me.address: one for one in nodes if one.state != "dead"}
         tap = getattr(self.driver, "wire_tap", None)
@@ -424,16 +423,16 @@ class Population:
 
 @cache
 def _method_of(command: str) -> str:
-    return intern(f"do_{command}")  # found faster
+    return intern(f"do_{command}")  # speeds up getattr
 
 
 def _operation(verb: str, value: Any) -> Operation[Any]:
-    """Return what a protocol began; one that returns nothing has ended already."""
+    """Return `value` if it is an operation, otherwise a finished operation."""
     return value if isinstance(value, Operation) else done(verb)
 
 
 class Batch:
-    """The same operation on many nodes, some of them in flight at once."""
+    """Runs one operation on many nodes, with bounded concurrency."""
 
     def __init__(
         self,
@@ -447,8 +446,8 @@ class Batch:
         self._go_on()
 
     def _go_on(self) -> None:
-        # Operations that end at once call back from inside `_begin`: the loop below
-        # goes on then, and the stack stays flat.
+        # An operation that completes immediately calls back from inside `_begin`. The
+        # loop below then continues, which avoids recursion.
         if self.starting:
             return
         self.starting = True
@@ -476,7 +475,7 @@ class Batch:
 
 
 def crash_error(name: str, event: Crashed) -> ClusterError:
-    """Return the error for whoever waits for a node that has crashed."""
+    """Return the error for callers that wait on a crashed node."""
     crashed = NodeCrashed(event.sentence(name))
     crashed.node, crashed.event = name, event
     crashed.add_note(event.traceback)
@@ -484,7 +483,7 @@ def crash_error(name: str, event: Crashed) -> ClusterError:
 
 
 def bug_error(name: str, error: Exception) -> ClusterError:
-    """Return the error for whoever called a verb that raised what it must not."""
+    """Return the error for a caller whose method call raised unexpectedly."""
     return crash_error(name, Crashed.of(error))
 
 

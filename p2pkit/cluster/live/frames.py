@@ -174,7 +174,7 @@ class Newsroom:
                     self._mark(Mark("told", source, record.node, label, record.at_s))
 
     def saw_block(self, record: Record) -> None:
-        """Take in an event of a chain; also unwatched, for a tree needs its past."""
+        """Apply a chain event, even if unwatched: the block tree needs its history."""
         with self._lock:
             if (note := self._tree.see(record)) and self._is_watched:
                 self._notes.append(note)
@@ -497,7 +497,7 @@ class Names:
             self._by_host[address[0]] = None  # several nodes share this host
 
     def of_id(self, node_id: int) -> str | None:
-        """Return the name of the node with an id; None if none of ours has it."""
+        """Return the name of the cluster's node with this id, or None."""
         return self._by_id.get(node_id)
 
     def of_address(self, address: Address) -> str:

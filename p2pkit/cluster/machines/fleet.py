@@ -1,7 +1,7 @@
 """The fleet: the machines of one cluster, as its controller sees them.
 
-Each machine has an agent, which dials in at the same socket as the hosts. Pings tell
-whether it lives, and how its clock differs from ours. Read next: ``agent.py``.
+Each machine runs an agent, which connects to the same socket as the hosts. Pings detect
+its failure and measure its clock offset. Read next: ``agent.py``.
 """
 
 from __future__ import annotations
@@ -31,31 +31,31 @@ PING_S = 0.25
 """Time between two pings of a machine."""
 
 SAMPLES = 16
-"""Round trips of which the fastest tells a machine's clock."""
+"""Round trips kept per machine; the fastest one determines its clock offset."""
 
 
 class Workers(Protocol):
-    """Whoever runs agents on other machines, which are known by their numbers."""
+    """A service that runs agents on other machines, which are identified by number."""
 
     cores: list[int]  # of each machine
 
     def start(self, machine: int, handover: Handover, identity: bytes) -> None:
-        """Have an agent run on a machine."""
+        """Start an agent on a machine."""
         ...
 
     def wait(self, machine: int, dialed_in: threading.Event) -> None:
-        """Wait for its agent; raise `SpawnFailed` if it fails, or is late."""
+        """Wait for a machine's agent; raise `SpawnFailed` on failure or timeout."""
         ...
 
     def close(self, ending: Iterable[int]) -> None:
-        """Wait a little for the agents that are ending, and let go of all."""
+        """Wait briefly for the exiting agents, then release all machines."""
         ...
 
 
 class Clock:
-    """How far another machine's clock is ahead, by Cristian's algorithm.
+    """The offset of another machine's clock, estimated by Cristian's algorithm.
 
-    It was read between our question and its answer, so the error is at most half of
+    The clock was read between the ping and its reply, so the error is at most half of
     the round trip.
 
     Examples
@@ -72,7 +72,7 @@ class Clock:
         self.ahead_s = 0.0
 
     def note(self, sent_s: float, theirs_s: float, back_s: float) -> None:
-        """Take one round trip into account."""
+        """Update the estimate with one round trip."""
         self.samples.append((back_s - sent_s, theirs_s - (sent_s + back_s) / 2))
         _, self.ahead_s = min(self.samples)
 
@@ -82,32 +82,32 @@ class Machine:
 
     def __init__(self, identity: bytes) -> None:
         self.identity = identity
-        self.ip = ""  # where its nodes listen; known once it has dialed in
+        self.ip = ""  # where its nodes listen; known once it has connected
         self.clock = Clock()
         self.ready = threading.Event()  # set when its clock is known
-        self.gone = ""  # why, if it is
-        self.unanswered = 0  # pings since its last word
-        self.hosts: dict[int, int] = {}  # the generation of each that runs
+        self.gone = ""  # why it is down; empty while it is up
+        self.unanswered = 0  # pings since its last message
+        self.hosts: dict[int, int] = {}  # the generation of each running host
         self.signals: deque[Future[None]] = deque()  # answered in order
 
 
 class Fleet:
     """The `Launcher` of one cluster on many machines.
 
-    `listen`: where agents and hosts dial in. `silence_s`: how long a machine may be
-    silent before it counts as dead. The socket is used in the controller's thread only.
+    Agents and hosts connect to `listen`. A machine that is silent for `silence_s`
+    seconds is declared dead. Only the controller's thread uses the socket.
     """
 
     def __init__(self, workers: Workers, listen: Address, silence_s: float) -> None:
         self._workers, self._listen, self.silence_s = workers, listen, silence_s
-        # Hosts go round the cores: the first of each machine, then the second.
+        # Round-robin over cores: the first of each machine, then the second.
         self.cores = [
             machine
             for core in range(max(workers.cores))
             for machine, cores in enumerate(workers.cores)
             if core < cores
         ]
-        # While a capture runs: is given a host, its process id, and notes of its tap.
+        # During a capture, called with a host, its process id, and its tap records.
         self.on_notes: Callable[[int, int, bytes], None] | None = None
         self._machines: dict[int, Machine] = {}
         self._lives = itertools.count()
@@ -118,8 +118,8 @@ class Fleet:
     def bind(
         self, router: zmq.Socket[bytes], post: Callable[[Callable[[], None]], None]
     ) -> str:
-        """Bind the controller's socket, and say where; `post` leads to its thread."""
-        import zmq  # not at the top: virtual time runs without it
+        """Bind the controller's socket and return its endpoint; `post` runs there."""
+        import zmq  # lazy: virtual time runs without it
 
         self._router, self._post = router, post
         try:
@@ -134,40 +134,40 @@ class Fleet:
         return router.get_string(zmq.LAST_ENDPOINT)
 
     def open(self, handover: Handover, log: Path) -> Future[None]:
-        """Remember what agents are to be told."""
+        """Store the startup information for the agents."""
         self._handover, self._log = handover, log
         log.touch()
         return done(None)
 
     def prepare(self, hosts: Iterable[int]) -> None:
-        """Start the agents that these hosts lack, and wait until they have dialed in.
+        """Start any missing agents of these hosts, and wait until they connect.
 
-        Raises `SpawnFailed` if one has not.
+        Raises `SpawnFailed` if one does not.
         """
         numbers = sorted({self._number_of(host) for host in hosts})
         for number in numbers:
             last = self._machines.get(number)
             if last is None or last.gone or not last.ready.is_set():
                 machine = Machine(f"agent.{number}.{next(self._lives)}".encode())
-                # A new table, for the controller's thread may be walking the old one.
+                # Copy on write: the controller's thread may be iterating over the dict.
                 self._machines = self._machines | {number: machine}
                 self._workers.start(number, self._handover, machine.identity)
         for number in numbers:
             self._workers.wait(number, self._machines[number].ready)
 
     def machine_of(self, host: int) -> Machine:
-        """Return where a host runs."""
+        """Return the machine that a host runs on."""
         return self._machines[self._number_of(host)]
 
     def launch(self, hosts: Sequence[tuple[int, int]]) -> None:
-        """Pass the order on to the agent of each."""
+        """Send a launch command to each host's agent."""
         for host, generation in hosts:
             machine = self.machine_of(host)
             machine.hosts[host] = generation
             self._order(machine, "launch", host, generation)
 
     def signal(self, host: int, name: str) -> Future[None]:
-        """Have an agent signal a host; the future ends then, or with the machine."""
+        """Have an agent signal a host; completes when done, or if the machine dies."""
         machine, signaled = self.machine_of(host), Future[None]()
 
         def order() -> None:
@@ -182,7 +182,7 @@ class Fleet:
         return done(open_socket(family, kind, proto))
 
     def spawn(self) -> Future[Channel]:
-        """Raise `ClusterError`: agents start nothing but hosts."""
+        """Raise `ClusterError`: agents only start hosts."""
         reason = (
             "a cluster over many machines cannot spawn external programs: "
             "start it yourself, and let it join through one of "
@@ -191,10 +191,10 @@ class Fleet:
         raise ClusterError(reason)
 
     def fileno(self) -> None:
-        """Return None: silence makes nothing readable."""
+        """Return None: failures are detected by timeout, not by a descriptor."""
 
     def deaths(self) -> list[Death]:
-        """Ping the machines if it is time; return the hosts that ended meanwhile."""
+        """Ping the machines when due; return the hosts that have exited since."""
         if self._now() - self._pinged_s >= PING_S:
             self._pinged_s = self._now()
             for machine in self._connected().values():
@@ -203,10 +203,10 @@ class Fleet:
         return deaths
 
     def hear(self, identity: bytes, data: bytes) -> None:
-        """Take a message of an agent."""
+        """Handle a message from an agent."""
         machine = self._machines[int(identity.split(b".")[1])]
         if machine.identity != identity or machine.gone:
-            self._send(identity, "end")  # who was taken for dead stays so
+            self._send(identity, "end")  # an agent declared dead stays dead
             return
         machine.unanswered = 0
         match msgspec.msgpack.decode(data):
@@ -225,19 +225,19 @@ class Fleet:
                 machine.hosts.pop(host, None)
                 self._deaths.append(Death(host, generation, why))
             case ["log", text]:
-                # A full disk costs the log, and not the cluster.
+                # A full disk loses the log, but must not stop the cluster.
                 with suppress(OSError), self._log.open("ab") as log:
                     log.write(text)
 
     def close(self) -> None:
-        """End every agent, and wait until their hosts are gone."""
+        """Stop every agent, and wait until their hosts have exited."""
         ending = self._connected()
         for machine in ending.values():
             self._bury(machine, "was given back")
         self._workers.close(ending)
 
     def _now(self) -> float:
-        """Return the seconds since 1970, by a clock that never jumps."""
+        """Return the Unix time, from a monotonic clock."""
         return self._zero_s + time.monotonic()
 
     def _number_of(self, host: int) -> int:
@@ -247,7 +247,7 @@ class Fleet:
         return {n: one for n, one in self._machines.items() if one.ip and not one.gone}
 
     def _ping(self, machine: Machine) -> None:
-        # Pings are counted, not seconds: while we stand still, nobody else is late.
+        # Count pings, not seconds, so that a stall of ours does not time out machines.
         if machine.unanswered * PING_S >= self.silence_s:
             self._bury(machine, f"was silent for {self.silence_s:g} s")
         else:

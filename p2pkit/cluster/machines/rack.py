@@ -1,8 +1,8 @@
-"""A rack: several machines on this one, each with an address and a Dask worker.
+"""A rack: several emulated machines, each with an IP address and a Dask worker.
 
-Each machine is a network namespace with a cable to one switch, at which this process
-and the scheduler are. All of it is inside a private network: it takes no rights, and
-has no way out. ``p2pkit rack`` runs a program there.
+Each machine is a network namespace with a veth link to one bridge, on which this
+process and the scheduler listen. All of it lives in a private network, which needs no
+privileges and has no route out. ``p2pkit rack`` runs a program there.
 """
 
 from __future__ import annotations
@@ -34,14 +34,14 @@ SWITCH_IP = "10.77.0.254"
 SCHEDULER = f"tcp://{SWITCH_IP}:8786"
 
 START_S = 120.0
-"""How long Dask may take to start; a second of one core for each machine."""
+"""Timeout for starting Dask, which needs about one CPU second per machine."""
 
 
 class Rack:
     """Machines 0, 1, ... at 10.77.0.1, 10.77.0.2, ...; a context manager.
 
-    For a process that has called `enter_private_network`. `ips`: the address of each
-    machine. `workers`: the process of each machine's worker. `folder`: their files.
+    Call `enter_private_network` first. `ips` holds the address of each
+    machine, `workers` the process of its worker, and `folder` their files.
     """
 
     def __init__(self, machines: int) -> None:
@@ -64,7 +64,7 @@ class Rack:
         self._ends.close()
 
     def start_worker(self, machine: int) -> None:
-        """Start the worker of a machine, at first or after it was killed."""
+        """Start a machine's worker, initially or after it was killed."""
         with entered(self._machines[machine]):
             self.workers[machine] = self._dask(
                 "worker", SCHEDULER, "--host", self.ips[machine],
@@ -73,7 +73,7 @@ class Rack:
 
     @contextmanager
     def unplugged(self, machine: int) -> Iterator[None]:
-        """Pull a machine's cable for the time of a block."""
+        """Disconnect a machine from the bridge inside the ``with`` block."""
         _ip(f"link set cable{machine} nomaster")
         try:
             yield
@@ -83,12 +83,12 @@ class Rack:
     def _build(self) -> None:
         if Path("/proc/self/uid_map").read_text().split()[2:] != ["1"]:
             reason = "a rack is built in a private network: use p2pkit rack"
-            raise SpawnFailed(reason)  # root would rewire the machine itself
+            raise SpawnFailed(reason)  # as root, it would reconfigure the real network
         folder = tempfile.TemporaryDirectory(prefix="rack-", ignore_cleanup_errors=True)
         self.folder = Path(self._ends.enter_context(folder))
         self._machines = [self._new_namespace() for _ in self.ips]
         _ip(
-            # Without an address of its own a bridge borrows one from a cable.
+            # Without its own MAC address, a bridge takes that of one of its ports.
             "link add switch address 02:00:00:00:00:01 up type bridge",
             f"address add {SWITCH_IP}/24 dev switch",
         )
@@ -112,7 +112,8 @@ class Rack:
         settings = {
             "DASK_TEMPORARY_DIRECTORY": str(self.folder),
             "DASK_LOGGING__DISTRIBUTED": "error",
-            "DASK_DISTRIBUTED__WORKER__PROFILE__ENABLED": "False",  # costs while idle
+            # Uses CPU while idle
+            "DASK_DISTRIBUTED__WORKER__PROFILE__ENABLED": "False",
         }
         process = subprocess.Popen(
             [sys.executable, "-P", "-m", module, *arguments, "--no-dashboard"],
@@ -147,7 +148,7 @@ def _ip(*lines: str) -> None:
 
 
 def run_beside(machines: int, argv: list[str]) -> NoReturn:
-    """Become `main` in a new interpreter: one with threads gets no private network."""
+    """Exec `main` in a new interpreter: a threaded one cannot enter a namespace."""
     if shutil.which(argv[0]) is None:
         reason = f"there is no program {argv[0]}: say one such as python mine.py"
         raise SpawnFailed(reason)
@@ -155,13 +156,13 @@ def run_beside(machines: int, argv: list[str]) -> NoReturn:
 
 
 def main() -> None:
-    """Build a rack of ``argv[1]`` machines, and run the rest of ``argv`` beside it."""
+    """Build a rack of ``argv[1]`` machines, and run the rest of ``argv`` in it."""
     machines, *argv = sys.argv[1:]
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     try:
         enter_private_network()
         with Rack(int(machines)):
-            signal.signal(signal.SIGINT, lambda *_: None)  # the program hears it too
+            signal.signal(signal.SIGINT, lambda *_: None)  # the program receives it too
             env = os.environ | {"DASK_SCHEDULER_ADDRESS": SCHEDULER}
             status = subprocess.call(argv, env=env)
     except (P2PError, OSError) as error:

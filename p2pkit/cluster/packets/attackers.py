@@ -1,8 +1,8 @@
-"""Attackers among the nodes of a run: seated apart, held back, told of each other.
+"""Adding attackers to a run: separate hosts, confinement, and collusion.
 
-They have host processes of their own, as an attacker has machines of their own, and
-addresses in /24s of their own: one for each machine. From the first attacker on every
-host is confined to the cluster's own nodes, see `core.addresses`; there is no way back.
+Attackers get their own host processes, as a real attacker has its own machines, and one
+/24 per machine. Once the first attacker is added, every host is permanently confined to
+the cluster's own nodes, see `core.addresses`.
 """
 
 from __future__ import annotations
@@ -38,9 +38,9 @@ def admit(
     config: Any,
     settings: dict[str, Any],
 ) -> list[Seat]:
-    """Let attackers listen, see `Cluster.add_attackers`; they have not joined yet.
+    """Start attackers without joining them, see `Cluster.add_attackers`.
 
-    Raises `ClusterError` if this cluster takes none, or an argument makes no sense.
+    Raises `ClusterError` if this cluster cannot have any, or an argument is invalid.
     """
     if options.is_given:
         reason = (
@@ -86,10 +86,10 @@ def _settings(
 
 
 def seat(run: Run, kind: Kind, count: int, machines: int, processes: int) -> list[Seat]:
-    """Let attackers listen, confined before they do; they have not joined yet.
+    """Confine the cluster, then start the attackers without joining them.
 
-    Raises `ClusterError` if there is no room for so many, or hosts cannot load their
-    class.
+    Raises `ClusterError` if there are too few addresses for them, or if the hosts
+    cannot load their class.
     """
     others = len(run.seats)
     before = sum(one.is_attacker for one in run.seats)
@@ -117,12 +117,12 @@ def seat(run: Run, kind: Kind, count: int, machines: int, processes: int) -> lis
     return seats
 
 
-# Forging: messages that reach a node of the cluster in another node's name.
+# Spoofing: messages that reach a node of the cluster with another node's address.
 #
-# In a private network they go as packets with a forged source, through the one outlet
-# for crafted packets. Elsewhere that takes rights, so they are handed to the node's
-# driver as if they had come: no packet, but the same bytes, the same decoder and the
-# same protocol, and its answer is a real packet.
+# In a private network they are sent as spoofed packets, through the single outlet for
+# crafted packets. Elsewhere that needs root, so they are injected into the node's
+# driver instead: there is no packet, but the bytes, the decoder and the protocol are
+# the same, and the reply is a real packet.
 
 Level = Literal["packets", "messages"]
 
@@ -135,10 +135,9 @@ PLAIN, TTL, UDP = 0x45, 64, 17
 
 
 def forge(cluster: Cluster, options: Options, forged: Iterable[Any]) -> Level:
-    """Send forged messages; return whether they went as packets or as messages.
+    """Send spoofed messages; return whether they went as packets or were injected.
 
-    Raises `ForbiddenTarget` if one goes to what is no node of the cluster, or names
-    another as its source.
+    Raises `ForbiddenTarget` if a source or a destination is not a node of the cluster.
     """
     encode, targets = cluster.protocol_class.codec.encode, cluster.targets
     given: list[Any] = [forged] if hasattr(forged, "haslayer") else list(forged)
@@ -214,16 +213,16 @@ def _hand_over(cluster: Cluster, letters: list[Letter]) -> None:
     run.ask_each("forge", orders, COMMAND_S)
 
 
-# Crafting: scapy's tools on a cluster's network, held to its own nodes.
+# Crafted packets: scapy's tools, restricted to a cluster's own nodes.
 
 ANSWER_S = 2.0
-"""How long an answer is waited for: nodes of one machine take milliseconds."""
+"""Timeout for a reply; nodes on one machine need only milliseconds."""
 
 
 def workbench(cluster: Cluster) -> Workbench:
-    """Return scapy's tools for a cluster as it is now.
+    """Return scapy's tools for a cluster's current nodes.
 
-    Raises `ClusterError`: in virtual time, where there are no packets.
+    Raises `ClusterError` in virtual time, where there are no packets.
     """
     run = cluster.run
     if run.is_virtual:
@@ -247,13 +246,13 @@ def workbench(cluster: Cluster) -> Workbench:
 
 
 def has_headers(packet: Any) -> bool:
-    """Whether packets begin below the message: with a link, an address, or ports."""
+    """Return whether a packet includes link, IP or transport headers."""
     found: bool = scapy_room("workbench").has_headers(packet)
     return found
 
 
 def require_private(cluster: Cluster) -> None:
-    """Raise `ClusterError` unless nothing leaves the cluster's network."""
+    """Raise `ClusterError` unless the cluster runs in a private network."""
     if cluster.network != "private":
         reason = (
             "packets with headers of their own are sent in a private network only, "
@@ -264,7 +263,7 @@ def require_private(cluster: Cluster) -> None:
 
 
 def address_of(cluster: Cluster, node: int | None) -> Address:
-    """Return where a node listens; raise `ClusterError` if none is named."""
+    """Return a node's address; raise `ClusterError` if `node` is None."""
     if node is None:
         reason = "name the destination node: cluster.sr1(message, node=3)"
         raise ClusterError(reason)
@@ -272,12 +271,12 @@ def address_of(cluster: Cluster, node: int | None) -> Address:
 
 
 def address_if(cluster: Cluster, node: int | None) -> Address | None:
-    """Return where a node listens, if one is named."""
+    """Return a node's address, or None if `node` is None."""
     return None if node is None else address_of(cluster, node)
 
 
 def _filter(cluster: Cluster) -> ring.Program | None:
-    """Return what takes this cluster's packets alone, where there are others."""
+    """Return a BPF filter for this cluster's packets; None in a private network."""
     addresses = cluster.run.addresses
     if cluster.network == "private":
         return None

@@ -1,4 +1,4 @@
-"""Capturing: a cluster's packets in a file, with a balance that adds up."""
+"""Packet capture: writes a cluster's packets to a file, and accounts for each one."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from p2pkit.cluster.run import Run
 
 LIMIT_BYTES = 1 << 30
-"""How long a capture may get: three million small packets."""
+"""Default size limit of a capture: about three million small packets."""
 
 
 def open_capture(
@@ -53,7 +53,7 @@ def open_capture(
     strict: bool,
     overwrite: bool,
 ) -> Capture:
-    """Return a capture that has not begun, see `Cluster.capture`."""
+    """Return a capture that has not started yet, see `Cluster.capture`."""
     if options.carrier == "virtual":
         reason = (
             "virtual time has no packets: watch its messages with "
@@ -73,7 +73,7 @@ def open_capture(
 class Capture:
     """One capture of a running cluster; a context manager.
 
-    `packets`: what it gives; empty until the block has ended.
+    `packets` is the result, which is empty until the block has ended.
     """
 
     def __init__(
@@ -153,15 +153,15 @@ class Capture:
 
 
 def _ends(names: Names) -> dict[str, str]:
-    """Return whose ports streams come from, where hosts do not tell nodes apart."""
-    is_routed = not names.ends.keys().isdisjoint(names.nodes)  # outsides of routers
+    """Return node names by source address, if IP addresses do not identify nodes."""
+    is_routed = not names.ends.keys().isdisjoint(names.nodes)  # NATs' public addresses
     if not is_routed and len({host for host, _ in names.nodes}) == len(names.nodes):
         return {}
     return {format_address(at): name for at, name in names.ends.items()}
 
 
 def packets_at(path: str | os.PathLike[str] | None) -> Packets:
-    """Return the packets of a file to be; of one that goes with them if not named."""
+    """Return empty `Packets` at `path`, or in a temporary file deleted with them."""
     if path is not None:
         return Packets(Path(path).absolute())  # survives %cd
     folder = tempfile.mkdtemp(prefix="p2pkit-capture-")
@@ -171,16 +171,16 @@ def packets_at(path: str | os.PathLike[str] | None) -> Packets:
     return packets
 
 
-# Scales: what all nodes counted when a capture began, and when it ended.
+# Accounting: the counters of all nodes at the start and the end of a capture.
 
 NOTHING_YET = WireCount(lives=0, is_there=False)
-"""What a node has counted that was not made yet."""
+"""The counts of a node that did not exist yet."""
 
 
 class Scales:
-    """Weighs the nodes of a run at two moments, while they stand still.
+    """Reads all nodes' counters at two instants, while the hosts are suspended.
 
-    `began_s`, `ended_s`: these moments, in seconds of the run.
+    `began_s` and `ended_s` are these instants, in seconds of the run.
     """
 
     def __init__(self, run: Run) -> None:
@@ -200,7 +200,7 @@ class Scales:
         self._after = held.ask("weigh", -1)
 
     def names(self, nodes: Mapping[Address, str]) -> Names:
-        """Return who is who, with the ports from which nodes opened streams."""
+        """Return node names by address, including the source ports of streams."""
         ends: dict[Address, str] = {}
         for one in (*self._before, *self._after):
             ends |= one.ends
@@ -210,14 +210,14 @@ class Scales:
         return Names(nodes, ends)
 
     def balance(self, report: Report) -> Balance:
-        """Return the balance of what was captured in between."""
+        """Reconcile the captured packets with the change in the counters."""
         names = {one.name for one in self._run.seats}
         before = {name: one.wire for name, one in _nodes(self._before).items()}
         after = {name: one.wire for name, one in _nodes(self._after).items()}
         for name in names - self._seats_before:
             before[name] = NOTHING_YET
         for name in self._in_new_processes():
-            after.pop(name)  # what its process before had counted is gone
+            after.pop(name)  # the counts of its previous process are lost
         return weigh(report, before, after, names)
 
     @property
@@ -242,21 +242,21 @@ def _nodes(hosts: list[HostWeight]) -> dict[str, Weight]:
     return {name: weight for one in hosts for name, weight in one.nodes.items()}
 
 
-# Sources of a capture: who can take a cluster's packets, tried in order.
+# Capture sources, tried in order.
 #
-# A ring of the kernel shows all there is, and needs a right that few have outside a
-# private network. Dumpcap may have that right where an administrator gave it. The
-# nodes' own taps need none.
+# A kernel ring buffer sees everything, but outside a private network it needs
+# `CAP_NET_RAW`. Dumpcap has that privilege if an administrator granted it. The nodes'
+# own taps need no privileges.
 
 LOOPBACK = "lo"
 
 
 class Assignment:
-    """What every source is told: whose packets, and where to.
+    """The parameters of a capture, as given to every source.
 
-    `run`: the cluster's run. `network`: ``host`` or ``private``: whose loopback the
-    nodes are on. `path`: the file, which does not need to exist. `limit_bytes`: how
-    long it may get while packets come.
+    `run` is the cluster's run. `network`, ``host`` or ``private``, says which loopback
+    the nodes use. `path` is the output file, which need not exist, and `limit_bytes`
+    its maximum size during the capture.
     """
 
     def __init__(self, run: Run, network: str, path: Path, limit_bytes: int) -> None:
@@ -268,10 +268,10 @@ class Assignment:
         return {one.address: one.name for one in self.run.seats}
 
     def begin_file(self, interface: str, taken: str) -> None:
-        """Write what stands in front of all packets."""
+        """Write the pcapng header blocks."""
         nodes = self.nodes
         hosts = {host for host, _ in nodes}
-        named = nodes if len(hosts) == len(nodes) else {}  # shared ones have no name
+        named = nodes if len(hosts) == len(nodes) else {}  # a shared IP gets no name
         self.path.write_bytes(
             pcapng.section()
             + pcapng.interface(interface, taken=taken)
@@ -280,30 +280,30 @@ class Assignment:
 
 
 class Source(Protocol):
-    """One way to capture, from its beginning to a finished file."""
+    """A capture method, from its start to the finished file."""
 
-    # ``ring``, ``dumpcap`` or ``tap``; and why it is this one, as a sentence
+    # ``ring``, ``dumpcap`` or ``tap``; and a message on why it was chosen
     name: str
     why: str
-    # Where packets are taken, and which
+    # The capture interface and filter
     interface: str
     filter: str
-    link: Interface  # what is known of the interface
+    link: Interface  # the interface's properties
 
     def begin(self, held: Held) -> None:
-        """Take packets from now on; all nodes stand still."""
+        """Start capturing; called while all hosts are suspended."""
         ...
 
     def stop(self, held: Held) -> None:
-        """Take none any more; all nodes stand still."""
+        """Stop capturing; called while all hosts are suspended."""
         ...
 
     def finish(self, names: Names) -> Report:
-        """Finish the file, and return what became of it."""
+        """Finish the file, and return the capture's report."""
         ...
 
     def close(self) -> None:
-        """End what is left of it, if it did not come to `finish`."""
+        """Release resources if `finish` was not reached."""
         ...
 
 
@@ -326,7 +326,7 @@ class Recorder:
 
 
 class RingSource(Recorder):
-    """A ring of the kernel, and a recorder process that empties it."""
+    """A kernel ring buffer, and a recorder process that drains it."""
 
     name = "ring"
 
@@ -386,7 +386,7 @@ class DumpcapSource(Recorder):
 
 
 class TapSource:
-    """The nodes' own taps: each host notes what its nodes send, and what comes."""
+    """The nodes' own taps: each host records what its nodes send and receive."""
 
     name = "tap"
 
@@ -398,7 +398,7 @@ class TapSource:
         self._folder = tempfile.TemporaryDirectory(prefix="p2pkit-tap-")
 
     def begin(self, held: Held) -> None:
-        """Have each host note from now on, and each that is started meanwhile."""
+        """Start the tap of each host, and of any host restarted later."""
         run = self._wanted.run
         found = held.each(self._tap)
         if len(found) < len(held.hosts):
@@ -413,10 +413,10 @@ class TapSource:
         self._reports += [one for one in held.ask("untap") if one is not None]
         for host in range(run.carrier.hosts):
             if run.carrier.is_up(host) and host not in held.hosts:
-                run.carrier.begin(host, "untap")  # it obeys when it goes on
+                run.carrier.begin(host, "untap")  # executed when it resumes
 
     def finish(self, names: Names) -> Report:
-        """Make packets of the notes, and return what became of them."""
+        """Convert the tap records into packets, and return the report."""
         files = sorted(Path(self._folder.name).glob("*.tap"))
         from p2pkit.observe.capture.tapped import merge  # loads numpy
 
@@ -451,7 +451,7 @@ class TapSource:
 
 
 class RemoteTapSource(TapSource):
-    """The taps of hosts on other machines, whose notes are kept here as they come."""
+    """The taps of hosts on other machines, whose records are stored on arrival."""
 
     def __init__(self, wanted: Assignment, fleet: Fleet) -> None:
         if fleet.on_notes is not None:
@@ -478,7 +478,7 @@ class RemoteTapSource(TapSource):
 
     def _keep(self, host: int, process: int, notes: bytes) -> None:
         path = Path(self._folder.name, f"{host}.{process}.tap")
-        # A tap begins with no notes; what comes before is left of an earlier capture.
+        # A tap starts with an empty message; earlier data is from a previous capture.
         if self._trouble or (notes and not path.exists()):
             return
         try:
@@ -497,9 +497,9 @@ ORDER: dict[str, Callable[[Assignment], Source]] = {
 
 
 def open_source(wanted: Assignment, name: str) -> Source:
-    """Return the source of that name; for ``auto`` the first that may capture.
+    """Open the named source; for ``auto``, the first that is permitted.
 
-    Raises `CaptureError` if it may not, or there is no such source.
+    Raises `CaptureError` if the source is unknown or not permitted.
     """
     if wanted.run.fleet is not None:
         if name not in ("auto", "tap"):
@@ -526,7 +526,7 @@ def open_source(wanted: Assignment, name: str) -> Source:
 
 
 def _filter(wanted: Assignment) -> tuple[str, ring.Program]:
-    """Return what takes the cluster's packets alone, in libpcap's words and as code."""
+    """Return a filter for the cluster's packets, in libpcap syntax and as BPF."""
     addresses = wanted.run.addresses
     if addresses.kind == "own":
         return f"net {addresses.network}", ring.of_network(addresses.network)

@@ -1,8 +1,8 @@
-"""Holding: all nodes stand still for a moment, so that counts of it agree.
+"""Briefly suspend all hosts, to read a consistent snapshot of their counters.
 
-Counts that are taken in several processes, one after the other, do not belong to one
-moment: meanwhile datagrams come and go. So for the millisecond that it takes, each
-host does nothing but answer.
+Counters read from several processes in turn are inconsistent, because datagrams are
+sent and received in between. So for the millisecond that the reading takes, each host
+only answers commands.
 """
 
 from __future__ import annotations
@@ -27,28 +27,28 @@ if TYPE_CHECKING:
 
 
 WAIT_S = 5.0
-"""How long hosts may take to stand still, and to answer then; they take milliseconds,
-unless others have the processors."""
+"""Timeout for hosts to suspend, and then to reply; they need milliseconds unless the
+processors are busy."""
 
 HOLD_S = 3 * WAIT_S
-"""How long a host stands still at most, whatever becomes of who asked for it."""
+"""Maximum time that a host stays suspended, even if the controller fails."""
 
 
 class Held:
-    """The hosts that stand still; others are paused, gone, or do not answer.
+    """The suspended hosts; the others are paused, dead or unresponsive.
 
-    `run`: whose hosts they are. `hosts`: which of them stand still.
+    `hosts` lists the numbers of the suspended hosts of `run`.
     """
 
     def __init__(self, run: Run, hosts: list[int]) -> None:
         self._run, self.hosts = run, hosts
 
     def ask(self, command: str, *args: Any) -> list[Any]:
-        """Give them a command that hosts obey while they stand still."""
+        """Send each a command that hosts accept while suspended; return the replies."""
         return self.each(lambda host: self._run.carrier.begin(host, command, *args))
 
     def each(self, begin: Callable[[int], Future[Any]]) -> list[Any]:
-        """Begin something on each; return the results of those that do it in time."""
+        """Call `begin` for each host; return the results that arrive in time."""
         futures = [begin(host) for host in self.hosts]
         self._run.carrier.wait(futures, WAIT_S)
         return [one.result() for one in futures if one.done() and not one.exception()]
@@ -56,7 +56,7 @@ class Held:
 
 @contextmanager
 def hold(run: Run) -> Iterator[Held]:
-    """Have every host that can stand still until the block ends."""
+    """Suspend every responsive host until the block ends."""
     paused = run.paused_hosts()
     carrier = run.carrier
     futures = {
@@ -77,47 +77,47 @@ def hold(run: Run) -> Iterator[Held]:
             carrier.begin(host, "release")
 
 
-# Weighing: what the nodes of a host process gave to the kernel and took from it.
+# Counting and tapping the traffic between a host's nodes and the kernel.
 
 FLUSH_S = 0.1
-"""How long notes wait to be written: what a process that is killed takes with it."""
+"""Flush interval of tap records; a killed process loses at most this much."""
 
 
 class Weight(msgspec.Struct, frozen=True):
-    """What one node counted by a moment: on the wire, and of its messages."""
+    """One node's wire counts and message counters at an instant."""
 
     wire: WireCount
     counters: Counters
 
 
 class HostWeight(msgspec.Struct, frozen=True):
-    """What the nodes of one host process counted by a moment."""
+    """The counts of all nodes of one host process at an instant."""
 
-    process: int  # number of the process; with the process its counts are gone
+    process: int  # the process id; counts are lost with the process
     nodes: dict[str, Weight]  # what each node counted, by name
-    # Names of nodes by the ports from which they opened streams
+    # Node names by the source address of their outgoing streams
     ends: dict[Address, str]
 
 
 class WiredPopulation(Population):
-    """A population on real sockets, whose bytes can be counted and noted."""
+    """A population on real sockets, whose traffic can be counted and tapped."""
 
     driver: Network
     send_notes: Callable[[bytes], None]  # to the controller
     tap_file: HostTap | None = None
 
     def do_enter(self, namespaces: dict[str, str]) -> None:
-        """Make these hosts' sockets behind their routers, in a private network."""
+        """Create these hosts' sockets in the network namespaces behind their NATs."""
         from p2pkit.cluster.routers.namespaces import entered
 
         network = self.driver
-        network.outside = network.gate.outside = True  # no way leads out of it
+        network.outside = network.gate.outside = True  # the network has no route out
         network.namespaces = {
             at: partial(entered, one) for at, one in namespaces.items()
         }
 
     def do_weigh(self, captures: int = 0) -> HostWeight:
-        """Return what each node has counted, as a capture begins (1) or ends (-1)."""
+        """Return each node's counts, as a capture begins (1) or ends (-1)."""
         self.driver.captures = max(0, self.driver.captures + captures)
         nodes = {
             name: Weight(self.driver.wire_count(name), node.counters)
@@ -126,16 +126,16 @@ class WiredPopulation(Population):
         return HostWeight(os.getpid(), nodes, self.driver.ends)
 
     def do_tap(self, folder: str, limit_bytes: int, inside: str) -> None:
-        """Begin to note what nodes exchange with the kernel, in a file of our own.
+        """Start recording the nodes' traffic into a file of this process.
 
-        Raises `ClusterError` if they are tapped already, or no file can be made.
+        Raises `ClusterError` if they are already tapped, or the file cannot be created.
         """
         if self.tap_file is not None:
             reason = "these nodes are tapped already: end that capture first"
             raise ClusterError(reason)
         path = f"{folder}/{os.getpid()}.tap"
         try:
-            homes = tuple(self.driver.namespaces)  # hosts behind routers
+            homes = tuple(self.driver.namespaces)  # hosts behind NATs
             ours = (inside, *homes) if homes else inside
             self.tap_file = TapFile(path, limit_bytes, ours)
         except OSError as error:
@@ -145,14 +145,14 @@ class WiredPopulation(Population):
         self._flush_later()
 
     def do_tap_remotely(self, limit_bytes: int, ahead_ns: int) -> None:
-        """Begin the same on another machine: notes go to the controller at once."""
-        self.send_notes(b"")  # opens our file there
+        """Start recording on a remote machine, streaming records to the controller."""
+        self.send_notes(b"")  # makes the controller open our file
         self.tap_file = HostTap(self.send_notes, limit_bytes, "", ahead_ns)
         self.driver.tap_wire(self.tap_file)
         self._flush_later()
 
     def do_untap(self) -> TapReport | None:
-        """End it, and return what became of it; None if nobody began."""
+        """Stop recording and return the report; None if no tap was running."""
         if self.tap_file is None:
             return None
         self.driver.tap_wire(None)

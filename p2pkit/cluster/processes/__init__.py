@@ -1,1 +1,1 @@
-"""Host processes: who starts them, speaks with them, and ends them."""
+"""Host processes: launching, controlling and stopping them."""

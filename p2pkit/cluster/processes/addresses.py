@@ -1,8 +1,8 @@
-"""Addresses of a cluster's nodes: one each in a /16 of loopback, or ports of one.
+"""Address allocation: one loopback IP per node in a /16, or one port per node.
 
-On Linux all of 127.0.0.0/8 is this machine, and anybody may bind any of it. A cluster
-claims a /16 for as long as it lives by holding one socket in it, so two clusters at
-once do not meet.
+On Linux all of 127.0.0.0/8 is local, and any user may bind any address in it. A cluster
+reserves a /16 for its lifetime by binding one address in it, so concurrent clusters do
+not collide.
 """
 
 from __future__ import annotations
@@ -18,19 +18,19 @@ from typing import Literal
 from p2pkit.core import Address, ClusterError, TransportError
 
 PORT = 6881
-"""The port of every node that has an address of its own: BitTorrent's first."""
+"""The port of nodes with their own IP address: BitTorrent's first standard port."""
 
 MAX_NODES = 60_000
-"""Nodes of one cluster; a /16 holds a few more."""
+"""Maximum nodes per cluster; a /16 holds slightly more."""
 
 MAX_VIRTUAL_NODES = 240_000
-"""The same in virtual time, where further nodes are in the next /16s; some 10 GB."""
+"""Maximum nodes in virtual time, which also uses the following /16s; about 10 GB."""
 
 NETS = 250
-"""The /24s of a cluster; nodes go round them, for many DHT clients take one of each."""
+"""The /24s that nodes are spread over, as many DHT clients keep one peer per /24."""
 
 LAST_NET = 254
-"""The last /24 that a node may have; the claim itself is in the one behind."""
+"""The last /24 available to nodes; the reserving socket is in the next one."""
 
 NET_HOSTS = 254
 """Addresses in a /24, without the first and the last."""
@@ -45,12 +45,12 @@ def default_kind() -> Kind:
 
 
 class Addresses:
-    """Hands out the addresses of one cluster; `close` gives the /16 back.
+    """Allocates the addresses of one cluster; `close` releases the /16.
 
-    `kind` ({"own", "shared"}): one address a node, or one for all with a port a node.
-    `port`: the port of all, or of the first node; chosen if not given. `alone`: whether
-    nobody else can be met, in virtual time or in a private network: then nothing is
-    claimed, and every cluster has the same addresses.
+    `kind` is "own" for one IP address per node, or "shared" for one port per node.
+    `port` is the port of all nodes, or of the first; chosen if not given. With `alone`
+    (virtual time or a private network) no collision is possible, so nothing is reserved
+    and every cluster has the same addresses.
     """
 
     def __init__(self, kind: Kind, port: int | None, *, alone: bool) -> None:
@@ -66,11 +66,11 @@ class Addresses:
             self.port = port or 10_000
 
     def of(self, index: int, ahead: int = 0) -> Address:
-        """Return where node `index` is to listen; port 0 if the system shall choose.
+        """Return the address of node `index`; port 0 lets the system choose.
 
-        `index`: its place among the nodes, attackers aside. `ahead`: attackers that
-        have taken ports, where an address is shared. Raises `ClusterError` if the ports
-        that nodes share do not reach so far.
+        `index` counts honest nodes only. `ahead` is the number of ports that attackers
+        have taken on a shared address. Raises `ClusterError` if a shared address runs
+        out of ports.
         """
         if self.kind == "shared":
             index += ahead
@@ -89,23 +89,23 @@ class Addresses:
 
     @property
     def network(self) -> str:
-        """The /16 that the nodes' own addresses lie in, such as ``127.5.0.0/16``."""
+        """The /16 of the nodes' own addresses, such as ``127.5.0.0/16``."""
         return f"127.{self._net}.0.0/16"
 
     def of_attackers(
         self, count: int, machines: int, honest: int, before: int
     ) -> list[Address]:
-        """Return where attackers are to listen: those of one machine share a /24.
+        """Return addresses for attackers; those of one machine share a /24.
 
-        Where they are more than its addresses, the next port follows.
+        Once a /24 is full, its addresses are reused with the next port.
 
-        `count`, `machines`: how many attackers, and how many machines they go round.
-        `honest`, `before`: honest nodes there are, and attackers there are already.
-        Raises `ClusterError` if there are not so many /24s that are free.
+        `count` attackers are spread round-robin over `machines`. `honest` and `before`
+        are the numbers of existing honest nodes and attackers. Raises `ClusterError` if
+        too few /24s are free.
         """
         if self.kind == "shared":
             return [self.of(honest + n, before) for n in range(count)]
-        top = LAST_NET - self._machines  # honest nodes come from below
+        top = LAST_NET - self._machines  # honest nodes count up from 0
         free = max(0, top + 1 - min(honest, NETS))
         if not 1 <= machines <= min(free, count):
             reason = (
@@ -144,7 +144,7 @@ class Addresses:
 
 
 def index_of(address: Address) -> int:
-    """Return the index of the node that has this address of its own, on real sockets.
+    """Return a node's index from its own IP address, on real sockets.
 
     Examples
     --------
@@ -156,7 +156,7 @@ def index_of(address: Address) -> int:
 
 
 def require_size(nodes: int, *, virtual: bool = False) -> None:
-    """Raise `ClusterError` unless a cluster can have so many nodes."""
+    """Raise `ClusterError` unless `nodes` is a valid cluster size."""
     most = MAX_VIRTUAL_NODES if virtual else MAX_NODES
     if not 1 <= nodes <= most:
         reason = f"a cluster has from 1 to {most:,} nodes, not {nodes:,}"
@@ -164,9 +164,9 @@ def require_size(nodes: int, *, virtual: bool = False) -> None:
 
 
 def _candidates(port: int | None) -> Iterator[tuple[int, int]]:
-    """Yield nets and ports to try; processes begin at different nets."""
-    # A port taken on every address, as by a BitTorrent client, is taken in every
-    # net: after some tries go on to the next one.
+    """Yield the nets and ports to try; each process starts at a different net."""
+    # A port bound on all addresses, as by a BitTorrent client, is in use in every net,
+    # so move on to the next port after a few attempts.
     for number in [port] if port else range(PORT, PORT + 9):
         start = os.getpid() % 250
         nets = (2 + (start + step) % 250 for step in range(250))

@@ -52,7 +52,7 @@ def reduce_received(kind: type) -> Reduced:
 
 
 def reduce_class(kind: Any, generic: Reduced) -> Reduced:
-    """Return how to rebuild a class; `generic` is cloudpickle's way."""
+    """Return how to rebuild a class; `generic` is cloudpickle's reduction of it."""
     if kind not in _tokens:
         _tokens[kind] = uuid.uuid4().hex
         _classes[_tokens[kind]] = kind

@@ -1,7 +1,7 @@
 """The controller: a thread that owns the control connections to all hosts.
 
-Everything it knows is touched by that thread alone. Other threads hand it work
-through a queue and wait for a `Future`; so Ctrl-C ends a wait and nothing else.
+Only that thread touches the controller's state. Other threads submit work
+through a queue and wait for a `Future`, so Ctrl-C interrupts only the wait.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ from p2pkit.cluster.processes.wire import Handover, unpack_value
 from p2pkit.core import ClusterError, ControlLost, SpawnFailed
 
 LOOK_MS = 250
-"""How often to look for what nothing tells of: some deaths, a connection come back."""
+"""Polling interval for what raises no event: some host exits, and reconnections."""
 
 TOLD = ("records", "news", "printed", "warned", "notes")
 """The kinds of message that hosts send without a request."""
 
 LOG_LINES = 12
-"""Lines of a host's log that go into the error when it did not start."""
+"""Lines of a host's log to include in the error when it fails to start."""
 
 
 class HostLink:
@@ -54,13 +54,12 @@ class HostLink:
 
 
 class Controller:
-    """Launches hosts, gives them commands, and hears of their end.
+    """Launches hosts, sends them commands, and detects their exit.
 
-    `launcher`: starts and signals the processes. `folder`: a directory that only we can
-    enter, for the socket and the log. `on_told`: called in the controller's thread with
-    what a host tells unasked: its number, one of `TOLD`, how many records were let
-    go, the value. `on_gone`: called in the controller's thread
-    with the number of a host that has ended.
+    `launcher` starts and signals the processes. `folder` is a private directory for the
+    socket and the log. Both callbacks run in the controller's thread. `on_told` gets
+    each unsolicited message: the host's number, one of `TOLD`, the number of dropped
+    records, and the value. `on_gone` gets the number of a host that has exited.
     """
 
     def __init__(
@@ -74,7 +73,7 @@ class Controller:
         self._folder, self._on_told, self._on_gone = folder, on_told, on_gone
         self.fleet = launcher if isinstance(launcher, Fleet) else None
         self._links: dict[int, HostLink] = {}
-        self._cut_off: set[HostLink] = set()  # those with commands unsent
+        self._cut_off: set[HostLink] = set()  # disconnected, with unsent commands
         self._calls = itertools.count(1)
         self._todo: deque[Callable[[], None]] = deque()
         self._wake, self._woken = socket.socketpair()
@@ -99,13 +98,13 @@ class Controller:
         return prepared
 
     def launch(self, hosts: Sequence[int]) -> list[Future[int]]:
-        """Start hosts; each future gives the process id when its host is there."""
+        """Start hosts; each future gives the process id once its host has connected."""
         futures: list[Future[int]] = [Future() for _ in hosts]
         self._post(lambda: self._launch(hosts, futures))
         return futures
 
     def begin(self, host: int, command: str, *args: Any) -> Future[Any]:
-        """Give a host a command; the future ends with its reply, or with its life."""
+        """Send a command to a host; the future completes on its reply or its exit."""
         future: Future[Any] = Future()
         call = next(self._calls)
         data = pickle.dumps((call, command, self._pack(args)))
@@ -113,7 +112,7 @@ class Controller:
         return future
 
     def close(self) -> None:
-        """End every host, and the thread."""
+        """Stop all hosts and the thread."""
         self._closing = True
         self._rouse()
         if threading.current_thread() is not self._thread:
@@ -149,9 +148,9 @@ class Controller:
         try:
             self._wake.send(b"!")
         except BlockingIOError:
-            pass  # it has not yet heard the last few thousand
+            pass  # thousands of wake-ups are already pending
         except OSError:
-            pass  # it has ended meanwhile
+            pass  # the thread has already exited
 
     def _run(self) -> None:
         poller = zmq.Poller()
@@ -215,8 +214,8 @@ class Controller:
             self._send(link)
 
     def _send(self, link: HostLink) -> None:
-        # A connection ends before its host's death is told, with the cause. A host that
-        # lives connects again or ends itself, so what is kept does not wait for long.
+        # A connection closes before its host's exit is reported with the cause. A live
+        # host reconnects or exits by itself, so queued commands do not wait long.
         try:
             while link.unsent:
                 frames = [link.identity, link.unsent[0]]
@@ -228,7 +227,7 @@ class Controller:
             self._cut_off.discard(link)
 
     def _on_router(self) -> None:
-        # A bounded number at a time, so that deaths and new calls get their turn.
+        # Read a bounded batch, so that host exits and new calls are not starved.
         for _ in range(256):
             try:
                 identity, data = self._router.recv_multipart(zmq.NOBLOCK)
@@ -253,7 +252,7 @@ class Controller:
                 self._on_told(link.number, kind, number, value)
             else:
                 self._on_told(link.number, "warned", 0, f"{kind} were lost: {value}")
-        # Nobody waits any more if the host died after it said this.
+        # No future is pending if the host died after sending this reply.
         elif (future := link.pending.pop(number, None)) is not None:
             if outcome == "done":
                 future.set_result(value)
@@ -276,7 +275,7 @@ class Controller:
         link = self._links[number]
         link.up, link.why_down = False, why
         link.unsent.clear()
-        if self.fleet is not None:  # on a machine that is only silent it still runs
+        if self.fleet is not None:  # on a merely silent machine it may still be running
             with suppress(zmq.ZMQError):
                 order = [link.identity, pickle.dumps((0, "exit", self._pack(())))]
                 self._router.send_multipart(order, zmq.NOBLOCK)
