@@ -1,15 +1,15 @@
 """Model checking: every interleaving of a few joins and failures on a small ring.
 
-Tests look at some runs, and proofs at a model of the protocol. This looks at *all*
-runs of the protocol itself, on rings so small that there are not too many: it starts
-from a ring that is in order, tries whatever can happen next, and goes on from every
-state that it has not met before. In each it asks whether there still is one ring, and
-at the end whether each state can be repaired. What goes wrong comes with the shortest
-way there.
+Tests sample some runs, and proofs cover a model of the protocol. This module explores
+*all* runs of the protocol itself, on rings small enough to enumerate: starting from an
+ideal ring, it takes every enabled step from every new state. It checks in each state
+that there is still exactly one ring, and at the end that every state can be repaired. A
+violation is reported with a shortest counterexample.
 
-A step is one *exchange*: a request arrives, and its answer as well. A peer is given up
-for lost only when it is dead. Both are assumptions of Zave's proofs as well. Steps of
-all nodes mix in every order, with `at_once` joins and rounds of repair at a time.
+A step is one *exchange*: the atomic delivery of a request and its reply. A request
+times out only if the peer is dead. Zave's proofs make both assumptions too. Steps of
+all nodes interleave in every order, with up to `at_once` concurrent joins and repairs.
+
 Source: P. Zave, "Using Lightweight Modeling to Understand Chord", ACM SIGCOMM CCR
 42(2), 2012, which found that no published version was correct.
 """
@@ -40,19 +40,19 @@ PATIENT = {
     "id_bits": 4, "hashed_ids": False, "resend_s": 1.0, "timeout_s": 1.0,
     "stabilize_s": 1e3, "fix_fingers_s": 1e12, "replicate_s": 1e12, "seek_s": 1e12,
 }  # fmt: skip
-"""Settings under which rounds of repair are stabilizing alone: fingers and copies
-change who is asked and what is held, never who stands where on the ring."""
+"""Settings that reduce repair to stabilization: fingers and replicas affect routing and
+storage, but never the structure of the ring."""
 
 
-# What must hold on a ring in every state, and what repair must lead to.
+# The invariants of a ring, and the ideal state that repair must reach.
 #
-# Read off tables alone, so they judge any protocol that has successors.
+# They use only routing state, so they apply to any protocol with successors.
 # Source: P. Zave, "Reasoning about Identifier Spaces: How to Make Chord Correct", IEEE
 # TSE 43(12), 2017, section 4: the properties of a ring.
 
 
 class Place(NamedTuple):
-    """Where a member stands, by its own tables: names of nodes, dead ones included."""
+    """A member's successors and predecessor, by name; they may include dead nodes."""
 
     name: str
     id: int
@@ -61,14 +61,14 @@ class Place(NamedTuple):
 
 
 Ring = tuple[Place, ...]
-"""Every member alive, in order of ids."""
+"""All live members, sorted by id."""
 
 Step = tuple[str, ...]
-"""What happens: a word, and the names of the nodes it happens to."""
+"""A transition: its kind, followed by the names of the nodes involved."""
 
 
 class Moment(NamedTuple):
-    """One step of a story, and the ring after it."""
+    """One step of a counterexample, and the ring after it."""
 
     step: Step
     ring: Ring
@@ -81,7 +81,7 @@ class Moment(NamedTuple):
 
 @dataclass(frozen=True)
 class Violation:
-    """What went wrong, and the shortest way there."""
+    """A violated property, with a shortest counterexample."""
 
     reason: str
     story: tuple[Moment, ...]
@@ -89,14 +89,14 @@ class Violation:
 
 @dataclass
 class Exploration:
-    """What was seen; true if that is everything, and all of it in order."""
+    """The result of a model check; true if it is complete and found no violation."""
 
     layout: str
     states: int = 0
     transitions: int = 0  # steps between them
-    spared: int = 0  # failures that were not tried since the assumption forbids them
-    complete: bool = False  # unless `limit` or a violation ended it
-    violation: Violation | None = None  # what was found first, on a shortest way
+    spared: int = 0  # failures skipped because the assumption forbids them
+    complete: bool = False  # false if `limit` or a violation ended the search
+    violation: Violation | None = None  # the first one found, by a shortest path
 
     def __str__(self) -> str:
         seen = f"{self.layout}: {self.states:,} states, {self.transitions:,} steps"
@@ -122,7 +122,7 @@ def explore(
     Parameters
     ----------
     protocol : type
-        `Chord`, its naive version, or a class of your own with such tables.
+        `Chord`, its naive version, or your own class with the same routing state.
     layout : str
         The nodes, clockwise: ``S`` for a stable member, ``F`` for one that may fail at
         any time, ``N`` for a newcomer that may join at any time and then fail. The
@@ -139,12 +139,12 @@ def explore(
     limit : int
         Maximum number of states to explore.
     **settings
-        Of the protocol, over `PATIENT`.
+        Protocol settings that override those in `PATIENT`.
 
     Raises
     ------
     LocalProtocolError
-        If the layout has other letters, or the first ring does not come into order.
+        If the layout has other letters, or the initial ring does not stabilize.
     """
     if set(layout) - set("SFN") or "S" not in layout:
         reason = f"a layout is made of S, F and N, with at least one S: {layout!r}"
@@ -155,18 +155,18 @@ def explore(
 
 
 class _Search:
-    """A breadth-first walk over all worlds, so that the ways found are the shortest."""
+    """A breadth-first search of the state space, so counterexamples are shortest."""
 
     def __init__(self, play: Play, layout: str) -> None:
         self.play, self.seen = play, Exploration(layout)
         self.worlds: list[RingState] = []
         self.numbers: dict[RingState, int] = {}
-        self.came: list[tuple[int, Step]] = []  # how each world was met first
-        self.repaired: list[array[int]] = []  # from which worlds repair leads to each
+        self.came: list[tuple[int, Step]] = []  # (parent, step) of each state
+        self.repaired: list[array[int]] = []  # each state's predecessors by repair
         self.ideal: list[int] = []
 
     def run(self, first: RingState, limit: int) -> Exploration:
-        """Go on from every world, until all are seen or something is wrong."""
+        """Expand states until all are visited or a violation is found."""
         self._meet(first, -1, ("begin",))
         at = 0
         while at < len(self.worlds) < limit and self.seen.violation is None:
@@ -202,7 +202,7 @@ class _Search:
             self.repaired[number].append(parent)
 
     def _find_hopeless(self) -> None:
-        """Look for a world from which no repair, in whatever order, ever helps."""
+        """Look for a state from which no sequence of repairs reaches an ideal ring."""
         hopeful, todo = set(self.ideal), list(self.ideal)
         while todo:
             for parent in self.repaired[todo.pop()]:
@@ -224,31 +224,31 @@ class _Search:
         return tuple(reversed(moments))
 
 
-# A node for model checking: the real protocol object, as a machine without time.
+# A node for model checking: the real protocol object as an untimed state machine.
 #
-# A simulation draws one order of things at random. To try *all* orders one must go back
-# to where one was, and must notice to have been there before. So a node is frozen after
-# each call, waiting callbacks included, and its frozen states get numbers: two that
-# differ in nothing but times are one. What a state answers to a stimulus is found out
-# once, by running the protocol, and looked up from then on.
+# A simulation samples one random order of events. Trying *all* orders requires
+# backtracking and detecting repeated states. So a node is pickled after each call,
+# including its pending callbacks, and its states are numbered; states that differ only
+# in timestamps are merged. Each (state, stimulus) transition is computed once, by
+# running the protocol, and then cached.
 
 LONG_S = 100.0
-"""A node that asks to be called after longer than this means its periodic repair;
-anything shorter waits for an answer."""
+"""Timers with a longer delay count as the periodic repair; shorter ones are timeouts of
+requests."""
 
 DERIVED = frozenset({"_routes"})
-"""Attributes that are computed from others when needed, and may be missing."""
+"""Cached attributes that are derived from others, and so are not part of a state."""
 
 
 class Reaction(NamedTuple):
-    """What a stimulus does: the number of the next state, and what is sent to whom."""
+    """The result of a stimulus: the next state's number and the messages sent."""
 
     state: int
     sent: tuple[tuple[Address, Any], ...]
 
 
 class Tables(NamedTuple):
-    """What a node shows of itself in one state: ids, and if it has repair to do."""
+    """A node's neighbor ids in one state, and whether it has a repair scheduled."""
 
     successors: tuple[int, ...]
     predecessor: int | None
@@ -256,7 +256,7 @@ class Tables(NamedTuple):
 
 
 class Unvarying(random.Random):
-    """Chance that always falls the same way; no two nodes draw the same numbers."""
+    """A deterministic stand-in for a generator; each node draws distinct numbers."""
 
     def __init__(self, node: int, next_drawn: int | None = None) -> None:
         super().__init__(0)
@@ -267,20 +267,20 @@ class Unvarying(random.Random):
         return Unvarying, (self.first >> 16, self.next)
 
     def rewind(self) -> None:
-        """Begin with the first number again, when nobody remembers the others."""
+        """Restart the sequence; safe once no earlier number is still in use."""
         self.next = self.first
 
     def random(self) -> float:
         return 0.5
 
     def getrandbits(self, k: int, /) -> int:
-        """Return the next number, cut to `k` bits."""
+        """Return the next number, truncated to `k` bits."""
         self.next += 1
         return (self.next - 1) % (1 << k)
 
 
 class ModelTimer:
-    """A call that is to come when the explorer says so."""
+    """A scheduled callback that fires only when the model checker chooses."""
 
     __slots__ = ("call", "delay_s", "due_s")
 
@@ -293,7 +293,7 @@ class ModelTimer:
 
 
 class ModelContext:
-    """The port of one node: six things, none of which does anything by itself."""
+    """The `Context` of one model-checked node; it only records sends and timers."""
 
     def __init__(self, me: Contact, number: int) -> None:
         self.me, self.rng, self.clock_s = me, Unvarying(number), 0.0
@@ -301,11 +301,11 @@ class ModelContext:
         self.outbox: list[tuple[Address, Any]] = []
 
     def now(self) -> float:
-        """Return the node's own time, which moves when one of its timers rings."""
+        """Return the node's local time, which advances when its timers fire."""
         return self.clock_s
 
     def send(self, to: Address, message: Any) -> None:
-        """Keep a message until the call is over."""
+        """Queue a message in the outbox."""
         self.outbox.append((to, message))
 
     def after(self, delay_s: float, call: Callable[[], None]) -> ModelTimer:
@@ -314,35 +314,35 @@ class ModelContext:
         return timer
 
     def emit(self, event: Event) -> None:
-        """Tell nobody: properties are read from the tables."""
+        """Discard the event: properties are checked on the routing state."""
 
     def pass_time(self, seconds: float) -> None:
-        """Let the calls come that are due by then, but for the periodic ones.
+        """Advance the clock and fire the timers that are due, except periodic ones.
 
-        They come late, all at the end, so nothing that they begin is over by then.
+        All fire at the end of the interval, so requests they start do not time out.
         """
         self.clock_s += seconds
         while due := [one for one in self.timers if _is_due(one, self.clock_s)]:
             self.ring(min(due, key=lambda one: one.due_s))
 
     def ring(self, timer: ModelTimer) -> None:
-        """Let one call come."""
+        """Fire one timer."""
         self.timers.remove(timer)
         self.clock_s = max(self.clock_s, timer.due_s)
         if timer.call is not None:
             timer.call()
 
     def repair(self) -> ModelTimer | None:
-        """Return the next call of the periodic repair, if there is one."""
+        """Return the next periodic repair timer, if there is one."""
         long = [one for one in self.timers if one.call and one.delay_s > LONG_S]
         return min(long, key=lambda one: one.due_s, default=None)
 
 
 class Machine:
-    """One node: its states by number, and what each of them answers.
+    """One node as a state machine: its numbered states and cached transitions.
 
-    Its protocol repairs periodically after more than `LONG_S`, and gives a request up
-    after `timeout_s`. `number` tells its random numbers from others', 1 to 65,535.
+    The protocol must have a repair period above `LONG_S` and time requests out after
+    `timeout_s`. `number`, 1 to 65,535, makes its random numbers distinct from others'.
     """
 
     def __init__(
@@ -355,10 +355,10 @@ class Machine:
         self._known: dict[tuple[Any, ...], Reaction] = {}
 
     def react(self, state: int, *stimulus: Any) -> Reaction:
-        """Return what a state does when something happens to it.
+        """Return the reaction of a state to a stimulus.
 
         A stimulus is ``"bootstrap"`` with addresses, ``"receive"`` with sender and
-        message, ``"repair"``, or ``"time-out"``: all that it waits for are dead.
+        message, ``"repair"``, or ``"time-out"`` (all awaited peers are dead).
         """
         asked = (state, *stimulus)
         if asked not in self._known:
@@ -366,7 +366,7 @@ class Machine:
         return self._known[asked]
 
     def _find_out(self, state: int, stimulus: tuple[Any, ...]) -> Reaction:
-        node = pickle.loads(self.frozen[state])  # what this process has frozen itself
+        node = pickle.loads(self.frozen[state])  # pickled by this process itself
         context: ModelContext = node.ctx
         match stimulus:
             case "bootstrap", addresses:
@@ -377,7 +377,7 @@ class Machine:
             case ("time-out",):
                 context.pass_time(self.patience_s)
             case ("repair",):
-                context.pass_time(self.patience_s)  # forgets what was answered
+                context.pass_time(self.patience_s)  # expires answered requests
                 context.rng.rewind()
                 timer = context.repair()
                 assert timer is not None, f"{self.me} has no repair to do"
@@ -407,11 +407,11 @@ def _tables(node: Any) -> Tables:
 
 
 _CODE: dict[int, tuple[CodeType, dict[str, Any]]] = {}
-"""Code of functions within functions, which pickle cannot name, by its identity."""
+"""Code and globals of nested functions, which pickle cannot name, by id of the code."""
 
 
 class _Freezer(pickle.Pickler):
-    """Pickles functions within functions too, with what they hold on to."""
+    """A pickler that also handles nested functions and their closures."""
 
     def reducer_override(self, obj: Any) -> Any:
         if isinstance(obj, CellType):
@@ -424,13 +424,13 @@ class _Freezer(pickle.Pickler):
 
 
 class _Fingerprint(_Freezer):
-    """Pickles by what things are worth: equal parts give equal bytes, shared or not."""
+    """A pickler by value: equal objects give equal bytes, whether shared or not."""
 
-    fast = True  # no references to equal parts met before
+    fast = True  # no memo, so no back-references
 
     def __init__(self, buffer: io.BytesIO) -> None:
         super().__init__(buffer, protocol=5)
-        self.met: dict[int, int] = {}  # objects that may lead back to themselves
+        self.met: dict[int, int] = {}  # objects that may be part of a cycle
 
     def persistent_id(self, obj: Any) -> Any:
         kind = type(obj)
@@ -448,7 +448,7 @@ class _Fingerprint(_Freezer):
 
     def reducer_override(self, obj: Any) -> Any:
         if type(obj) is Requests:
-            # Its queue also holds what was answered long ago, until a timer rings.
+            # Its queue also holds answered requests until a timer fires.
             return tuple, (list(obj._pending.items()),)
         if isinstance(obj, type | FunctionType | CellType):
             return super().reducer_override(obj)
@@ -469,9 +469,9 @@ def _freeze(node: Any) -> bytes:
 
 
 def _fingerprint(node: Any) -> bytes:
-    """Return 16 bytes that are the same for states that differ in nothing but times.
+    """Return a 16-byte hash that is equal for states differing only in timestamps.
 
-    States that behave alike may still differ here; that costs time and hides nothing.
+    Equivalent states may still hash differently; that costs time but misses nothing.
     """
     buffer = io.BytesIO()
     _Fingerprint(buffer).dump((node, node.ctx.repair() is not None))
@@ -493,21 +493,21 @@ def _function(
     return FunctionType(code, names, code.co_name, defaults, closure)
 
 
-# A small ring for model checking: its nodes, and every step that may come next.
+# A small ring for model checking: its nodes, and the steps enabled in each state.
 #
-# What is under way is a set, not a queue: any request may arrive next. Nodes are
-# `Machine`s, so a state of the whole world is a few numbers and the requests under way,
-# and taking a step is mostly looking up what it led to before.
+# In-flight requests form a set, not a queue: any of them may arrive next. Nodes are
+# `Machine`s, so a global state is a few numbers plus the in-flight requests, and taking
+# a step is mostly a cache lookup.
 
 SETTLE_ROUNDS = 12
-"""Rounds of repair in which the first ring has to come into order."""
+"""Repair rounds allowed for the initial ring to stabilize."""
 
 AWAY, DEAD = -1, -2
-"""Instead of the number of a state: has not joined yet, and has failed."""
+"""Sentinel state numbers: the node has not joined yet, or has failed."""
 
 
 class Flight(NamedTuple):
-    """A request under way, by the numbers of the nodes."""
+    """An in-flight request, with the indexes of its sender and recipient."""
 
     asker: int
     to: int
@@ -515,16 +515,16 @@ class Flight(NamedTuple):
 
 
 class RingState(NamedTuple):
-    """A state of everything: of each node by number, and all requests under way."""
+    """A global state: each node's state number, and all in-flight requests."""
 
     nodes: tuple[int, ...]
     flights: tuple[Flight, ...]
-    busy: frozenset[int]  # who joins, or is in a round of repair
-    left: int  # joins and failures that may still come
+    busy: frozenset[int]  # nodes that are joining or repairing
+    left: int  # remaining joins and failures
 
 
 class Play:
-    """The nodes of a small ring, and what may happen to them."""
+    """The transition system of a small ring: its nodes and their possible steps."""
 
     def __init__(
         self, protocol: type[Any], config: Any, layout: str, at_once: int, spares: bool
@@ -558,7 +558,7 @@ class Play:
         return world._replace(left=events)
 
     def settle(self, world: RingState, rounds: int) -> RingState:
-        """Let every member repair some times, one after the other."""
+        """Run `rounds` repair rounds on every member, one member at a time."""
         for _ in range(rounds):
             for name in self.names:
                 world = self._calm(world)
@@ -571,10 +571,10 @@ class Play:
             world = self.take(world, steps[0])
         return world
 
-    # --- what may happen ----------------------------------------------------------
+    # --- enabled steps ------------------------------------------------------------
 
     def steps(self, world: RingState) -> Iterator[Step]:
-        """Yield everything that can happen next."""
+        """Yield every step that is enabled in a state."""
         yield from self.answers(world)
         if len(world.busy) < self.at_once:
             yield from self.repairs(world)
@@ -582,7 +582,7 @@ class Play:
             yield from self.events(world)
 
     def answers(self, world: RingState) -> Iterator[Step]:
-        """Yield exchanges, and time-outs of those who wait for the dead alone."""
+        """Yield exchanges, and timeouts of nodes that wait only for dead peers."""
         waiting, reachable = set(), set()
         for number, (asker, to, _) in enumerate(world.flights):
             waiting.add(asker)
@@ -593,7 +593,7 @@ class Play:
             yield "time-out", self.names[asker]
 
     def repairs(self, world: RingState) -> list[Step]:
-        """Return the rounds of repair that can begin: of those who wait for nobody."""
+        """Return the repair steps of the nodes that have no request in flight."""
         waiting = {one.asker for one in world.flights}
         return [
             ("repair", self.names[at])
@@ -616,16 +616,16 @@ class Play:
                     yield "fail", name
 
     def _strands(self, world: RingState, victim: int) -> bool:
-        """Return whether a member would know nobody alive after this failure."""
+        """Return whether this failure would leave a member without a live successor."""
         name = self.names[victim]
         alive = self.alive(world) - {name}
         others = [one for one in self.ring(world) if one.name != name]
         return any(first_alive(one, alive) is None for one in others)
 
-    # --- what then happens --------------------------------------------------------
+    # --- transitions --------------------------------------------------------------
 
     def take(self, world: RingState, step: Step) -> RingState:
-        """Return the world after a step."""
+        """Return the state after a step."""
         at = self.names.index(step[1])
         match step[0]:
             case "join":
@@ -675,19 +675,19 @@ class Play:
 
     def _send(self, world: RingState, asker: int, sent: Any) -> RingState:
         new = [Flight(asker, self.places[to], message) for to, message in sent]
-        # In which order requests came under way does not matter: any may be first.
+        # Sort into a canonical order, since any request may be delivered first.
         flights = sorted([*world.flights, *new], key=_order) if new else world.flights
         return world._replace(flights=tuple(flights))
 
-    # --- what it looks like -------------------------------------------------------
+    # --- inspection ---------------------------------------------------------------
 
     def alive(self, world: RingState) -> frozenset[str]:
-        """Return the names of the nodes that run."""
+        """Return the names of the live nodes."""
         pairs = zip(self.names, world.nodes, strict=True)
         return frozenset(name for name, state in pairs if state >= 0)
 
     def ring(self, world: RingState) -> Ring:
-        """Return where each member stands; who has no successor is none yet."""
+        """Return each member's neighbors; a node without a successor has not joined."""
         found = []
         for at, state in enumerate(world.nodes):
             tables = self.machines[at].tables[max(state, 0)]
@@ -699,7 +699,7 @@ class Play:
         return tuple(found)
 
     def moment(self, step: Step, world: RingState) -> Moment:
-        """Return what a step led to, as a story tells it."""
+        """Return a step and its resulting ring, as an entry of a counterexample."""
         pairs = zip(self.names, world.nodes, strict=True)
         gone = frozenset(name for name, state in pairs if state == DEAD)
         return Moment(step[:3], self.ring(world), gone)
@@ -715,10 +715,10 @@ def first_alive(place: Place, alive: frozenset[str]) -> str | None:
 
 
 def what_is_broken(ring: Ring, alive: frozenset[str]) -> str:
-    """Say what breaks the safety of a ring, or nothing.
+    """Return a description of the violated ring invariant, or "" if all hold.
 
-    Every member knows a living successor; following the first living ones, all come
-    to one and the same circle; and that goes around the id space once.
+    Every member has a live successor; following the first live successors leads to a
+    single cycle; and that cycle goes around the id space exactly once.
 
     Examples
     --------
@@ -746,7 +746,7 @@ def what_is_broken(ring: Ring, alive: frozenset[str]) -> str:
 
 
 def is_ideal(ring: Ring, alive: frozenset[str]) -> bool:
-    """Return whether all have the right neighbors: what repair should lead to."""
+    """Return whether every member has the correct successor and predecessor."""
     names = [one.name for one in ring]
     return all(
         one.successors[0] == names[(at + 1) % len(names)]
@@ -757,7 +757,7 @@ def is_ideal(ring: Ring, alive: frozenset[str]) -> bool:
 
 
 def circles_of(following: Mapping[str, str]) -> list[list[str]]:
-    """Return every circle that following leads into, each once.
+    """Return every cycle of a successor mapping, each once.
 
     Examples
     --------

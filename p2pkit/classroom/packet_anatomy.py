@@ -1,6 +1,6 @@
-"""A packet byte by byte: which layer, which field, and what it says.
+"""A packet dissected byte by byte: the layer, field and value of each.
 
-The layers are scapy's. It is handed packets and never loaded here.
+It works on scapy packets that the caller passes in, and never imports scapy itself.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ def anatomy(packet: Any) -> pd.DataFrame:
     Parameters
     ----------
     packet : scapy.packet.Packet
-        As `Packets` gives it.
+        A packet from `Packets`.
 
     Returns
     -------
@@ -52,7 +52,7 @@ def layer_bytes(packet: Any) -> dict[str, int]:
 
 
 def first_with(packets: Packets, text: str) -> int:
-    """Return the number of the first packet whose summary has a text in it.
+    """Return the index of the first packet whose summary contains `text`.
 
     Raises
     ------
@@ -88,7 +88,7 @@ def _parts(layer: Any, fields: list[Any]) -> list[tuple[bytes, str, str]]:
 def _around_a_map(
     layer: Any, fields: list[Any], whole: bytes
 ) -> list[tuple[bytes, str, str]]:
-    """Return the fields before a map, and the rest, which only the layer can part."""
+    """Return a layer's leading field, and its map as one undivided row."""
     before = [one for one in fields if one[0].name not in {k.name for k in layer.keyed}]
     head = [(raw, field.name, str(shown)) for field, shown, raw in before[:1] if raw]
     names = [one.name for one in layer.keyed if layer.getfieldval(one.name) is not None]

@@ -35,7 +35,7 @@ RUMOR_BYTES = 250
 """About the size of a Bitcoin transaction."""
 
 LIMIT_S = 600.0
-"""Virtual seconds after which a rumor or a circuit is given up."""
+"""Time limit for a rumor or a circuit, in virtual seconds."""
 
 
 def _spies(seed: int, nodes: int, share: float) -> set[int]:
@@ -78,18 +78,18 @@ class Watched(World):
         return sum(it.payload_bytes for kind, it in sent.items() if kind != but)
 
 
-# Who started a rumor?
+# Deanonymizing the source of a rumor.
 
 
 class Accuracy(NamedTuple):
-    """How well the spies name the sources of rumors."""
+    """How well the spies identify the sources of rumors."""
 
     precision: float  # mean over rumors of 1 / (rumors blamed on its source), or 0
     recall: float  # share of the rumors blamed on their true source
 
 
 def blame(records: Iterable[Record], spies: Collection[str]) -> dict[bytes, Address]:
-    """Blame each rumor on the first node that told a spy: the first-spy estimator.
+    """Blame each rumor on the first node to send it to a spy (first-spy estimator).
 
     `records` may be the trace of any cluster that spreads rumors; `spies` are names.
     """
@@ -102,7 +102,7 @@ def blame(records: Iterable[Record], spies: Collection[str]) -> dict[bytes, Addr
 
 
 def accuracy(blamed: dict[bytes, Address], sources: dict[bytes, Address]) -> Accuracy:
-    """Score the blame for one rumor per honest node.
+    """Return the precision and recall of the blame, given one rumor per honest node.
 
     Examples
     --------
@@ -191,7 +191,7 @@ def broadcast_cost(
     rumors: int = 5,
     **settings: Any,
 ) -> Cost:
-    """Spread `rumors` to their end, in the network of `first_spy`."""
+    """Spread `rumors` rumors in the network of `first_spy`; return their mean cost."""
     links = topologies.regular(nodes, degree, seed)
     world = Watched(protocol, nodes, seed, 0.0, links=links, **settings)
     setup_bytes, took_s = world.sent_bytes(), []
@@ -209,7 +209,7 @@ def broadcast_cost(
     return Cost(fmean(took_s), *(one / rumors for one in sent))
 
 
-# Who talks to whom?
+# Linking senders to destinations.
 
 
 def crowds(
@@ -234,7 +234,7 @@ def crowds(
 
 
 ENTRY_BYTES, EXIT_BYTES = 806, 644
-"""An onion's size with four layers and with two; it tells a relay its position."""
+"""An onion's size with four layers and with two; it reveals a relay's position."""
 
 
 def _ends(log: Iterable[Record]) -> tuple[Address | None, Address | None]:
@@ -306,7 +306,7 @@ def hop_views(
     return rows
 
 
-# Who looks up what?
+# Linking DHT lookups to their originators.
 
 
 class Lookups(NamedTuple):

@@ -1,8 +1,8 @@
-"""Measured beside published: rows with a gate, and the experiments that make them.
+"""Comparison of measured with published values, and the registry of experiments.
 
-A gate says how far a measured value may lie from the published one. It is stated in
-words beside each row, and what chance may do to a mean of few runs is added to it, so
-few runs make a wide gate: `low` and `high` tell how wide.
+A gate is the tolerance within which a measured value must match the published one. It
+is printed beside each row and widened by the confidence interval of the mean, so few
+runs make a wide gate: `low` and `high` show how wide.
 """
 
 from __future__ import annotations
@@ -27,15 +27,15 @@ EXPERIMENTS = {
     "attack-matrix": "p2pkit.classroom.matrix",
     "privacy": "p2pkit.classroom.tables.privacy",
 }
-"""What the command line calls each experiment, and the module whose ``rows`` it is."""
+"""Each experiment's command-line name, and the module that provides its ``rows``."""
 
 ERRORS = 2.0
-"""Standard errors on either side of a mean: 95 of 100 such intervals hold the truth."""
+"""Standard errors on either side of a mean for a 95 % confidence interval."""
 
 
 @dataclass(frozen=True)
 class Gate:
-    """How far from the published value a measured one may lie.
+    """The tolerance of a measured value around the published one.
 
     Examples
     --------
@@ -45,10 +45,10 @@ class Gate:
     -0 to +1.5 at most +0.05
     """
 
-    low: float  # what may be missing, and
-    high: float  # what may be too much
-    is_share: bool = True  # of the published value; else both are absolute
-    grain: float = 0.0  # half a unit of the last digit that was printed
+    low: float  # allowed shortfall
+    high: float  # allowed excess
+    is_share: bool = True  # relative to the published value; else absolute
+    grain: float = 0.0  # half a unit of the last published digit
 
     def span(self, published: float) -> tuple[float, float]:
         """Return the least and the greatest value that pass."""
@@ -67,15 +67,15 @@ class Gate:
 
 @dataclass(frozen=True)
 class Row:
-    """One quantity, as it was measured and as it was published."""
+    """One quantity, with its measured and published values."""
 
     setting: str  # what was run, in a few words
     quantity: str
     measured: float  # the mean over all runs
-    error: float  # half of its 95 % confidence interval; 0 of a single run
+    error: float  # half-width of the 95 % confidence interval; 0 for a single run
     published: float | None = None
     source: str = ""  # of the published value; a closed form is a source too
-    gate: Gate | None = None  # None if that is not judged
+    gate: Gate | None = None  # None if the row is not checked
 
     @property
     def low(self) -> float:
@@ -89,7 +89,7 @@ class Row:
 
     @property
     def ok(self) -> bool | None:
-        """Whether the interval meets the gate; None where nothing is judged."""
+        """Whether the interval overlaps the gate; None if the row is not checked."""
         if self.published is None or self.gate is None:
             return None
         least, most = self.gate.span(self.published)
@@ -105,9 +105,9 @@ def row(
     gate: Gate | None = None,
     floor: float = 0.0,
 ) -> Row:
-    """Return the row of a quantity that was measured in one run or several.
+    """Return the row for a quantity measured in one or more runs.
 
-    `floor` is the least half width of the interval, for what was rarely or never seen.
+    `floor` is the minimum half-width of the interval, for rare or unobserved events.
     """
     spread = stdev(runs) if len(runs) > 1 else 0.0
     error = max(ERRORS * spread / sqrt(len(runs)), floor)
@@ -128,19 +128,19 @@ def rounding(printed: str) -> float:
 
 
 class Asked(SimpleNamespace):
-    """Options of an experiment by name; None where a variant chooses itself."""
+    """The options of an experiment; None means the variant's default."""
 
     def seeds(self, usual: int) -> range:
-        """Return the seeds of the runs behind a value."""
+        """Return the seeds to run; `usual` is the default number of runs."""
         return range(self.seed, self.seed + (self.runs or usual))
 
 
 Variants = Mapping[str, Callable[[Asked], Iterator[Row]]]
-"""What ``--variant`` may name, and what yields its rows."""
+"""A mapping from each ``--variant`` name to the function that yields its rows."""
 
 
 def chosen(variant: str | None, known: Iterable[str], runs: int | None) -> list[str]:
-    """Return the variant that was asked for, or all; refuse a single run."""
+    """Return the requested variant, or all; reject fewer than two runs."""
     if runs is not None and runs < 2:
         reason = "a mean needs at least 2 runs, or nothing is known of its error"
         raise LabError(reason)
@@ -153,7 +153,7 @@ def chosen(variant: str | None, known: Iterable[str], runs: int | None) -> list[
 def measured(
     variants: Variants, variant: str | None, runs: int | None, seed: int, **options: Any
 ) -> Iterator[Row]:
-    """Yield the rows of a variant, or of all; each option is a value or several."""
+    """Yield the rows of one variant or all; each option is a value or a sequence."""
     several = {
         name: value if value is None or isinstance(value, Sequence) else (value,)
         for name, value in options.items()
@@ -163,9 +163,9 @@ def measured(
 
 
 def experiment(name: str) -> Callable[..., Iterable[Row]]:
-    """Return the function that makes the rows of an experiment.
+    """Return the function that yields the rows of an experiment.
 
-    Raises `LabError` if there is none of that name.
+    Raises `LabError` for an unknown name.
     """
     if name not in EXPERIMENTS:
         reason = f"no experiment is called {name!r}; there are {', '.join(EXPERIMENTS)}"

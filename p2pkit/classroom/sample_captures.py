@@ -1,8 +1,8 @@
-"""Makes the captures that are shipped with the kit: ``python -m`` this module.
+"""Generator of p2pkit's sample captures; run this module with ``python -m``.
 
-Each is a few seconds of a small cluster that does what its protocol is for, so that a
-lab on packets works where nothing may be captured. They are made again when a wire
-changes; ``Packets.sample("kademlia")`` opens one.
+Each holds a few seconds of typical traffic of a small cluster, so that packet labs work
+without capture privileges. Regenerate them when a wire format changes;
+``Packets.sample("kademlia")`` opens one.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ TORRENT = Id.parse(bytes(range(20)))
 
 
 def small(protocol_class: type[Any], nodes: int, **options: Any) -> Cluster:
-    """Return a cluster in a network of its own, where packets have a wire's sizes."""
+    """Return a cluster in a private network, where packets have realistic sizes."""
     fixed: dict[str, Any] = {"seed": SEED, "network": "private", "progress": "none"}
     return Cluster(protocol_class, nodes, 2, **fixed, **options)
 
 
 def kademlia(path: Path) -> None:
-    """Let six nodes join two, and put, get, announce and ping."""
+    """Capture six nodes joining two, then a put, get, announce, lookup and ping."""
     with small(Kademlia, 2) as cluster, cluster.capture(path, overwrite=True):
         cluster.add(6)
         assert cluster[5].get(cluster[1].put(b"hello")) == b"hello"
@@ -47,7 +47,7 @@ def kademlia(path: Path) -> None:
 
 
 def swim(path: Path) -> None:
-    """Let two members join three, and one die, of which the others hear."""
+    """Capture two members joining three, then a crash and its dissemination."""
     with small(Swim, 3) as cluster, cluster.capture(path, overwrite=True):
         cluster.add(2)
         cluster.wait_ready()
@@ -56,7 +56,7 @@ def swim(path: Path) -> None:
 
 
 def forged(path: Path) -> None:
-    """Forge a source: the token goes to whom was named, and a guess is refused."""
+    """Capture spoofed queries: the victim gets the token, and a guessed one fails."""
     bench, krpc = scapy_room("workbench"), scapy_room("krpc").KRPC
     with small(Kademlia, 3) as cluster:
         cluster.wait_ready()
@@ -68,11 +68,11 @@ def forged(path: Path) -> None:
         with cluster.capture(path, overwrite=True):
             cluster.send_packet(headers / krpc(q="get_peers", t="g1", a=asked))
             cluster.send_packet(headers / krpc(q="announce_peer", t="g2", a=guess))
-            cluster[1].ping(node)  # its answer comes after those to the forged ones
+            cluster[1].ping(node)  # answered after the spoofed queries
 
 
 def gnutella(path: Path) -> None:
-    """Let a servent come back, greet its neighbors, search and fetch a file."""
+    """Capture a servent that restarts, reconnects, searches and fetches a file."""
     with small(Gnutella, 6, port=6346) as cluster:
         cluster.wait_ready()
         cluster[4].share(WORDS, b"abc" * 500)
@@ -87,7 +87,7 @@ def gnutella(path: Path) -> None:
 
 
 def plumtree(path: Path) -> None:
-    """Broadcast three times, over the tree that the first one makes."""
+    """Capture three broadcasts; the first one builds the tree."""
     with small(Plumtree, 6) as cluster:
         cluster.wait_ready()
         with cluster.capture(path, overwrite=True):
@@ -97,14 +97,14 @@ def plumtree(path: Path) -> None:
 
 
 SAMPLES = {one.__name__: one for one in (forged, gnutella, kademlia, plumtree, swim)}
-"""What makes each sample."""
+"""The function that generates each sample, by name."""
 
 LOOKED_AT = {"kademlia": "query find_node 00010203", "gnutella": "Gnutella Ping"}
-"""Samples, and summaries of packets of which Wireshark's view is stored."""
+"""For each sample, the summary of the packet whose Wireshark dissection is stored."""
 
 
 def make(folder: Path) -> list[Path]:
-    """Make every sample in a folder; return their files."""
+    """Generate every sample in a folder; return the paths."""
     made = []
     for name, fill in SAMPLES.items():
         path = folder / f"{name}.pcapng"
@@ -115,7 +115,7 @@ def make(folder: Path) -> list[Path]:
 
 
 def seen_by_wireshark() -> dict[str, dict[int, str]]:
-    """Return what tshark says of the packets that lectures look at."""
+    """Return tshark's dissections of the packets that the lectures show."""
     found = {}
     for name, summary in LOOKED_AT.items():
         packets = Packets.sample(name)
@@ -125,7 +125,7 @@ def seen_by_wireshark() -> dict[str, dict[int, str]]:
 
 
 def main() -> None:
-    """Make them where the kit looks for them, and say how large they are."""
+    """Regenerate the samples in the package, and print their sizes."""
     for path in make(samples.FOLDER):
         kilobytes = path.stat().st_size / 1000
         sys.stdout.write(f"{path.name}: {kilobytes:.0f} kB\n")

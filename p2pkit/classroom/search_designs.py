@@ -1,9 +1,9 @@
-"""Three designs of search on the same files: one index, a flood, and ultrapeers.
+"""Three search designs on the same files: a central index, flooding, and ultrapeers.
 
-Each network has the same nodes with the same files and answers the same questions, in
-virtual time. Node 0 has no files and asks nothing: it founds the network, which makes
-it the index of one of them. What a question costs is what it adds to the counters of
-search messages; all else that nodes say is upkeep.
+Each network has the same nodes and files and runs the same queries, in virtual time.
+Node 0 has no files and sends no queries: it founds the network, which makes it the
+index in the central design. A query's cost is the number of search messages that it
+adds; all other traffic is maintenance.
 """
 
 from __future__ import annotations
@@ -31,15 +31,15 @@ DESIGNS: dict[str, type[Any]] = {
 
 SEARCH_MESSAGES = frozenset({"Query", "QueryHit", "Find", "Found", "FoundAll"})
 SETTLE_S = 20.0
-"""Virtual seconds between the last join and the first question."""
+"""Virtual seconds between the last join and the first query."""
 
 
 def network(design: str, content: Content, seed: int, **settings: Any) -> Cluster:
-    """Return a network of one of the `DESIGNS`, with the files in their places.
+    """Return a network of one of the `DESIGNS`, with the files shared.
 
-    `design`: ``index``, ``flood`` or ``ultrapeers``. `content`: node i of it is node i
-    + 1 of the network. `seed`: starts the network's generators. `**settings`: changes
-    to the protocol's settings.
+    `design` is ``index``, ``flood`` or ``ultrapeers``. Node i of `content` is node i +
+    1 of the network. `seed` is the random seed, and `**settings` override the
+    protocol's settings.
     """
     cluster = at_rest(DESIGNS[design], content.nodes + 1, seed, **settings)
     cluster.advance(SETTLE_S)
@@ -66,14 +66,13 @@ def loads(cluster: Cluster) -> dict[str, int]:
 def questions(
     cluster: Cluster, content: Content, count: int, seed: int, want: int = 3, **how: Any
 ) -> list[dict[str, Any]]:
-    """Ask some questions, one after the other; return a row for each.
+    """Run `count` queries in sequence; return a row for each.
 
-    `cluster`: what `network` returned; askers that are dead are passed over. `content`:
-    draws who asks for what, by popularity. `count`, `seed`: how many questions, and
-    which. `want`: copies that are enough. `**how`: for `search`, such as
-    ``rule="flood"``. Returns list of dict: `copies` there are, `found` of the copies
-    wanted as a share, `messages` it took, and `took_s` until the search ended; for who
-    gets an error, `found` is 0.
+    `cluster` comes from `network`; dead originators are skipped. `content` and `seed`
+    determine who searches for what, by popularity. A search stops at `want` copies;
+    `**how` is passed to `search`, such as ``rule="flood"``. A row has `copies` (in the
+    network), `found` (share of the wanted copies; 0 after an error), `messages`, and
+    `took_s` (duration of the search).
     """
     rows = []
     for node, name in content.queries(count, seed):
@@ -87,8 +86,8 @@ def questions(
             hits = len(asker.search(words, want=want, **how))
         except PeerUnreachable:
             hits = 0
-        cluster.advance(1.0)  # what was under way when it was enough costs as well
-        # Every message is counted where it is sent and where it is heard.
+        cluster.advance(1.0)  # messages still in flight count too
+        # Each message is counted twice: at its sender and at its receiver.
         spent = (sum(loads(cluster).values()) - before) / 2
         took_s = [
             record.at_s - record.event.began_s
@@ -112,12 +111,12 @@ def compare(
     count: int = 10,
     settings: Mapping[str, Mapping[str, Any]] | None = None,
 ) -> pd.DataFrame:
-    """Ask the same questions in networks of all designs; a row for each question.
+    """Run the same queries on every design; return a row per query.
 
-    `seeds`: one network of each design for each. `nodes`: nodes that may have files,
-    beside the first. `files`, `budget`: files, and copies of all of them; the popular
-    ones have more. `count`: questions to each network. `settings`: changes to the
-    settings, by design.
+    Each of the `seeds` gives one network per design, with `nodes` nodes besides the
+    founder. `budget` copies are spread over `files` files by popularity. `count` is the
+    number of queries per network, and `settings` overrides the protocol settings by
+    design.
     """
 
     def one(case: tuple[int, str]) -> list[dict[str, Any]]:

@@ -1,4 +1,4 @@
-"""Experiments with searches: how far a flood gets, and what finding a file costs.
+"""Search experiments: the coverage of a flood, and the cost of finding a file.
 
 Each function runs real servents in virtual time, with any parameters, and returns rows
 for a table. Show one in a notebook with
@@ -29,14 +29,14 @@ REPLICATION = (0.01, 0.005, 0.001)
 """Shares of the nodes that have a file."""
 
 LATE_S = 1e4
-"""So slow are datagrams if walkers are to know at once what was found: slower than a
-hit from a million steps away."""
+"""Datagram delay that makes walkers learn of a hit at once: longer than a hit takes to
+return from a million hops away."""
 
 WALK_S = 1e9
-"""Virtual seconds that a walk may take: no walk is cut short by the clock."""
+"""Time limit of a walk in virtual seconds, high enough never to be reached."""
 
 MOST_LINKS = 1000
-"""Links of a hub at most; servents can be set to have a few more."""
+"""Maximum degree of a hub; servents can be configured for slightly more links."""
 
 NO_FILE = "what nobody shares"
 
@@ -46,13 +46,13 @@ def _random(nodes: int, degree: float, seed: int) -> Links:
 
 
 def _power_law(nodes: int, degree: float, seed: int) -> Links:
-    """As many links as asked for, and a hub that is linked to a tenth of all."""
+    """Return a power-law graph of the given mean degree; its hub links to 10 %."""
     hub, low, high = min(max(1, nodes // 10), MOST_LINKS), 1.2, 6.0
     links: Links = []
     while high - low > 1e-3:
         exponent = (low + high) / 2
         links = topologies.plrg(nodes, exponent, hub, seed)
-        if len(links) < nodes * degree / 2:  # with the hub given, it flattens the law
+        if len(links) < nodes * degree / 2:  # with a fixed hub, this flattens the law
             low = exponent
         else:
             high = exponent
@@ -72,11 +72,11 @@ NETWORKS: Mapping[str, Callable[[int, float, int], Links]] = {
     "grid": lambda n, degree, seed: topologies.grid(isqrt(n), isqrt(n)),
     "tree": lambda n, degree, seed: topologies.tree(n, max(1, round(degree) - 1)),
 }
-"""Networks by name, made for a number of nodes, a mean degree and a seed."""
+"""Topology generators by name; each takes a node count, a mean degree and a seed."""
 
 
 def network(kind: str, nodes: int, degree: float, seed: int) -> Links:
-    """Return the links of a network's largest connected part.
+    """Return the links of a network's largest connected component.
 
     Raises `LabError` if there is no such kind.
     """
@@ -94,13 +94,12 @@ def coverage(
     degree: float = DEGREE,
     kind: str = "random",
 ) -> list[dict[str, Any]]:
-    """Flood from random nodes with one TTL after the other.
+    """Flood from the same `sources` random nodes with each TTL in `ttls`.
 
-    `seed`: starts every generator. `ttls`: how far floods may go. `sources`: from how
-    many nodes, the same for each TTL. `nodes`, `degree`, `kind`: the network, see
-    `network`. Returns list of dict: a row a flood: `reached`, share of the nodes;
-    `messages`; `wasted`, share of those that were duplicates; `exact`, whether all of
-    it is what the graph says.
+    `seed` is the random seed; for `nodes`, `degree` and `kind` see `network`. Returns
+    one row per flood, with `reached` (share of the nodes), `messages`, `wasted` (share
+    of duplicates) and `exact` (whether the flood matches the prediction from the
+    graph).
     """
     links = network(kind, nodes, degree, seed)
     graph = nx.Graph(links)
@@ -149,13 +148,13 @@ def expected_coverage(
 def tree_coverage(
     seed: int, degree: int = 4, ttls: Iterable[int] = range(1, 8)
 ) -> list[dict[str, Any]]:
-    """Flood from the root of a tree whose nodes have `degree` links, but for leaves.
+    """Flood from the root of a tree whose inner nodes all have `degree` links.
 
-    Returns list of dict: a row a TTL: `reached`, how many others; and `messages`.
+    Returns one row per TTL, with `reached` (number of other nodes) and `messages`.
     """
     ttls = list(ttls)
     size = 1 + oracle.tree_reach(degree, max(ttls))
-    # The root has one child more than the others, so each node has equally many links.
+    # The root has one extra child, so that all inner nodes have the same degree.
     child = range(1, size)
     links = sorted((max(0, (i - 2) // (degree - 1)), i) for i in child)
     overlay = Overlay(links, seed)
@@ -169,7 +168,7 @@ def tree_coverage(
 def rules(
     walkers: Sequence[int] = (32, 1), ttls: Sequence[int] = (1, 3, 5, 7, 9)
 ) -> dict[str, Rule]:
-    """Return walks with so many walkers, and a ring, by what they are called."""
+    """Return a random walk per walker count and an expanding ring, by label."""
     walks = {
         f"{k} walker{'s' * (k > 1)}": RandomWalk(walkers=k, most=1_000_000)
         for k in walkers
@@ -187,17 +186,17 @@ def compare(
     kind: str = "random",
     late_s: float = LATE_S,
 ) -> list[dict[str, Any]]:
-    """Search for files that some nodes have, in several ways, until one is found.
+    """Compare search methods by their cost until the first hit, per replication.
 
     Parameters
     ----------
     seed : int
         The random seed.
     replication : iterable of float
-        Which share of the nodes has the file, 0 to 1.
+        The share of the nodes that have the file, 0 to 1.
     ways : mapping of str to Rule, optional
-        How to search; those of `rules` if not given. Walkers get all the time they
-        take.
+        The search methods, by default those of `rules`. Walkers have no time
+        limit.
     searches : int
         Number of searches, each for a different file from a different node.
     nodes, degree, kind
@@ -209,7 +208,7 @@ def compare(
     Returns
     -------
     list of dict
-        A row a search: `found`; `messages` that carried the query, and `checks` and
+        One row per search: `found`; `messages` that carried the query, and `checks` and
         `answers`; `hops` along the query's path to the first node with the file;
         `visited`, nodes that received it.
     """
@@ -239,20 +238,20 @@ def strategies(
     kind: str = "regular",
     names: Iterable[Strategy] = ("uniform", "proportional", "square-root"),
 ) -> list[dict[str, Any]]:
-    """Let a walker search, where the same storage holds copies by three strategies.
+    """Compare replication strategies with equal storage, using one random walker.
 
     Parameters
     ----------
     seed : int
-        Starts every generator.
+        The random seed.
     files : int
-        How many there are; popularity falls with rank by a Zipf law.
+        Number of files; popularity falls with rank by a Zipf law.
     copies : float
-        Files that a node holds, on average: the budget is as many times the nodes.
+        Mean number of files per node; the storage budget is this times the nodes.
     exponent : float
-        Of the Zipf law.
+        The exponent of the Zipf law.
     searches : int
-        How many for each strategy, by popularity, from random nodes.
+        Searches per strategy, drawn by popularity, from random nodes.
     nodes, degree, kind
         The network, see `network`.
     names : iterable of str
@@ -261,8 +260,8 @@ def strategies(
     Returns
     -------
     list of dict
-        A row a search: `strategy`, `rank` of the file, its `copies`, and `steps` to
-        the first node that has it.
+        One row per search: `strategy`, `rank` of the file, its `copies`, and `steps`
+        to the first node that has it.
     """
     links = network(kind, nodes, degree, seed)
     size = 1 + max(b for _, b in links)

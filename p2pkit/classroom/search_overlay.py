@@ -1,7 +1,7 @@
-"""A search overlay in virtual time: thousands of real servents, linked as you say.
+"""A search overlay in virtual time: thousands of real servents on a given topology.
 
-Every node is the listing itself, with its handshake, its codec and its streams; what is
-measured is read from events and counters. ``search_experiments.py`` says what for.
+Every node runs the real protocol class, with its handshake, codec and streams; results
+are read from events and counters. ``search_experiments.py`` has the experiments.
 """
 
 from __future__ import annotations
@@ -22,21 +22,21 @@ SETTLE_S = 1.0
 """Virtual seconds until the last handshake has ended: a few round trips."""
 
 MOST_S = 1e9
-"""Virtual seconds that no search takes."""
+"""Time limit of a search in virtual seconds, high enough never to be reached."""
 
 SETTINGS: dict[str, Any] = {
     "grow": False, "max_ttl": 255, "max_links": 1024, "max_routes": 1_000_000,
     "upkeep_s": 1e12, "check_s": 1e7,
 }  # fmt: skip
-"""What keeps to the links given, and lifts the limits that would hide a law."""
+"""Settings that keep the topology fixed and lift limits that would distort results."""
 
 
 class SlowDatagrams:
-    """Datagrams take longer than messages on streams.
+    """A fault rule that delays datagrams, but not messages on streams.
 
-    Walkers ask at home by datagram whether to go on, and hits come home by streams.
-    If a datagram takes longer than any hit, a walker that asks hears of all that had
-    been found when it asked: papers reckon so, where a network has late news.
+    Walkers check with the originator by datagram whether to continue, while hits return
+    over streams. If a datagram takes longer than any hit, a walker learns of all hits
+    found before it asked. Papers assume this; real networks learn of hits later.
     """
 
     def __init__(self, delay_s: float) -> None:
@@ -47,7 +47,7 @@ class SlowDatagrams:
 
 
 class Tally:
-    """A tap that counts what is sent, by class."""
+    """A tap that counts sent messages by type."""
 
     sends, hears = True, False
 
@@ -58,10 +58,10 @@ class Tally:
         self.sent_by[type(message).__name__] += 1
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
-        """Not called: what was sent is enough."""
+        """Do nothing; only sent messages are counted, so this is never called."""
 
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
-        """Do nothing: it was sent all the same."""
+        """Do nothing: a lost message was already counted as sent."""
 
 
 class Overlay(SmallNetwork):
@@ -74,9 +74,9 @@ class Overlay(SmallNetwork):
     seed : int
         The random seed.
     content : Content, optional
-        What they share; nothing if not given.
+        The files that the nodes share; none by default.
     latency_s : float
-        How long a message is on its way.
+        The one-way latency of a message.
     **settings
         Settings of the servents, in place of those in `SETTINGS`.
     """
@@ -107,7 +107,7 @@ class Overlay(SmallNetwork):
         self._tally = self.sim.tap = Tally()
 
     def share(self, content: Content) -> None:
-        """Give files to those who have them."""
+        """Make each node share its files from `content`."""
         for node, names in content.shared.items():
             for name in names:
                 self.nodes[node].protocol.share(name)
@@ -120,19 +120,18 @@ class Overlay(SmallNetwork):
         want: int = 1_000_000,
         late_s: float = 0.0,
     ) -> Outcome:
-        """Search once, wait until the last message about it is in, and measure.
+        """Run one search, wait for its last message, and return the measurements.
 
         Parameters
         ----------
         asker, text
-            Who asks, for what.
+            The originator and the query text.
         rule : Rule or str
-            How.
+            The search method.
         want : int
-            Files that are enough.
+            Number of hits after which the search stops.
         late_s : float
-            How much longer datagrams take than streams, see `SlowDatagrams`; as long
-            if 0.
+            Extra delay of datagrams over streams, see `SlowDatagrams`.
         """
         self._heard = {}
         self._tally.sent_by.clear()
@@ -152,7 +151,7 @@ class Overlay(SmallNetwork):
         return [(degrees[i], node.counters) for i, node in enumerate(self.nodes)]
 
     def _quiet(self, late_s: float) -> None:
-        """Let time pass until nothing more is sent."""
+        """Advance time until no more messages are sent."""
         before = -1
         while (now := self._tally.sent_by.total()) != before:
             before = now

@@ -18,7 +18,7 @@ HEADER_BYTES, DAY_S = 28, 86_400  # IPv4 and UDP
 
 
 def street(seed: int = 7, **options: Any) -> Cluster:
-    """Return ten silent nodes: two public, then twice one behind each kind of router.
+    """Return ten idle nodes: two public, and two behind each kind of NAT.
 
     `options` are those of `Cluster`: ``carrier="virtual"`` or ``network="private"``.
     """
@@ -27,13 +27,13 @@ def street(seed: int = 7, **options: Any) -> Cluster:
 
 
 def matrix(cluster: Cluster) -> dict[tuple[str, str], str]:
-    """Have each kind of a `street` call each; return the paths by caller and called."""
+    """Connect each NAT kind in a `street` to each; return paths by (caller, callee)."""
     kind, path = cluster.routers.kind, cluster.routers.path
     return {(kind(a), kind(b)): path(a, b) for a in range(2, 6) for b in range(6, 10)}
 
 
 def side_by_side(sides: Sides) -> pd.DataFrame:
-    """Return the packets of both sides of a router as one table, in order of time."""
+    """Return the packets on both sides of a NAT as one table, sorted by time."""
     tables = [
         packets.table().assign(side=side, at_ns=packets.records.at_ns)
         for side, packets in sides._asdict().items()
@@ -44,7 +44,7 @@ def side_by_side(sides: Sides) -> pd.DataFrame:
 
 
 def keep_alive(period_s: float, calls: int = 20, seed: int = 7) -> tuple[float, int]:
-    """Return the share of calls that reach a hidden node, and its bytes a day.
+    """Return the share of calls that reach a NATed node, and its bytes per day.
 
     Calls are spread evenly over one period, and each gives up after a second. The bytes
     are those of keep-alives with one rendezvous node, both ways, with headers.
@@ -66,11 +66,11 @@ def keep_alive(period_s: float, calls: int = 20, seed: int = 7) -> tuple[float, 
 def dht(
     nodes: int, routers: Any, lookups: int = 100, **options: Any
 ) -> tuple[Verdict, Traffic | None]:
-    """Return whether lookups among routers find the k closest nodes, and the traffic.
+    """Return whether lookups across NATs find the k closest nodes, and the traffic.
 
     Nodes repair until their tables are full. With ``traversal=False`` that may never
-    be, so they repair once. Then a minute of virtual time passes, in which unused holes
-    close; on sockets the lookups follow at once.
+    happen, so they repair once. Then a minute of virtual time passes, in which unused
+    holes close; on sockets the lookups follow at once.
     """
     with Cluster(Kademlia, nodes, routers=routers, progress="none", **options) as net:
         gets_through = options.get("traversal") is not False

@@ -1,6 +1,6 @@
-"""The sandbox: student code runs in processes that can compute and talk, no more.
+"""The sandbox: student code runs in processes that can only compute and use one socket.
 
-Read in this order: ``walls`` (what a process may ask of the kernel, and how much it may
-use), ``wire`` (what it may say), ``child`` and ``guards`` (its inside), ``zygote``
-(which forks it), ``sandbox`` (the grader's end, and a protocol whose nodes run there).
+Read in this order: ``walls`` (seccomp filter and resource limits), ``wire`` (messages
+to and from the grader), ``child`` and ``guards`` (inside a process), ``zygote`` (which
+forks the children), ``sandbox`` (the grader's side, and sandboxed protocol nodes).
 """

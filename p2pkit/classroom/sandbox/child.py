@@ -1,8 +1,8 @@
-"""The inside of a sandboxed process: it runs the student's cells, then answers calls.
+"""The code inside a sandboxed process: it runs the student's cells, then serves calls.
 
-Everything here happens after the limits hold. Nothing here needs protecting: student
-code may overwrite all of it, and can then say no more than before, in its own name,
-over the one socket it has. What it says is judged where it arrives.
+All of it runs after the limits are applied, and none of it is trusted: student code may
+overwrite it, but can still only send data under its own identity over its one socket.
+The grader validates everything that it receives.
 """
 
 from __future__ import annotations
@@ -28,34 +28,34 @@ from p2pkit.core import Address, Contact, Event, LabError, RemoteProtocolError
 from p2pkit.harness.subject import TURNS, LocalSubject, StudentError, student_error
 
 KEPT_CHARS = 2_000
-"""What is kept of what one call prints; beyond it only the length is counted."""
+"""Maximum characters of output kept per call; the rest is only counted."""
 
 PATIENCE = 2
-"""Seconds of processor time from which on a call is taken for endless, and up to one
-more: so it is told in the student's own lines, before the process is killed."""
+"""CPU seconds (plus up to one) after which a call counts as an endless loop. It is then
+interrupted with a traceback of the student's lines, before the process is killed."""
 
 QUIET = ("lab", "display", "get_ipython", "grade", "watch", "freeze")
-"""Names of a notebook that mean nothing here: calling them does nothing."""
+"""Notebook-only names that are replaced with no-op stubs."""
 
 
 class Cell(msgspec.Struct, frozen=True):
     """A code cell of a notebook."""
 
-    number: int  # its place among the notebook's cells, from 1
-    title: str  # what to call it: ``cell 7, exercise 1.2``
+    number: int  # its position in the notebook, from 1
+    title: str  # its name in messages: ``cell 7, exercise 1.2``
     source: str  # without magics
 
 
 class Birth(msgspec.Struct, frozen=True):
-    """What a child is told when it is made."""
+    """The startup parameters of a child process."""
 
     cells: Sequence[tuple[Cell, Sequence[CodeType]]]  # with their code, once compiled
-    number: int  # starts what stands in for its own chance
-    is_trial: bool = False  # to try the cells out, and report on each
+    number: int  # seeds its fake clocks and generators
+    is_trial: bool = False  # whether to test the cells and report on each
 
 
 class Shorthand(io.TextIOBase):
-    """Where printed text goes: the beginning is kept, the rest is counted."""
+    """A replacement for stdout that keeps the start of the text and counts the rest."""
 
     def __init__(self) -> None:
         self.kept, self.chars = "", 0
@@ -64,7 +64,7 @@ class Shorthand(io.TextIOBase):
         return True
 
     def write(self, text: str) -> int:
-        """Keep as much of the text as there is room for."""
+        """Keep the text up to `KEPT_CHARS`, and count all of it."""
         self.chars += len(text)
         room = KEPT_CHARS - len(self.kept)
         if room > 0:
@@ -72,16 +72,16 @@ class Shorthand(io.TextIOBase):
         return len(text)
 
     def take(self) -> tuple[str, int]:
-        """Return what was kept and how long all of it was, and begin anew."""
+        """Return the kept text and the total length, and reset both."""
         taken = wire.clipped(self.kept), self.chars
         self.kept, self.chars = "", 0
         return taken
 
 
 class ChildContext:
-    """The driver's end of a node whose driver is elsewhere: it notes what is done.
+    """The `Context` of a sandboxed node: it records effects for the grader to apply.
 
-    `harness.examined` puts itself between this and the student's class, here as in a
+    `harness.examined` wraps the student's class on top of it, just as it does in a
     notebook.
     """
 
@@ -96,7 +96,7 @@ class ChildContext:
         self.effects.append(wire.Sent(to, self._encode(message)))
 
     def after(self, delay_s: float, call: Callable[[], None]) -> ChildTimer:
-        """Have `call` called by a request to come."""
+        """Schedule `call`; a later request from the grader fires it."""
         self._set += 1
         self.timers[self._set] = call
         self.effects.append(wire.TimerSet(self._set, delay_s))
@@ -113,7 +113,7 @@ class ChildContext:
 
 
 class ChildTimer:
-    """A call that is to come."""
+    """A scheduled callback in a sandboxed node."""
 
     def __init__(self, context: ChildContext, number: int) -> None:
         self._context, self._number = context, number
@@ -124,12 +124,12 @@ class ChildTimer:
 
 
 class Nursery:
-    """What all children of a zygote have in common, made before they are."""
+    """The state that a zygote prepares before forking, which all children inherit."""
 
     def __init__(self, knows_checks: bool, closed: Sequence[str] = ()) -> None:
         self.printed, self.closed = Shorthand(), closed
         self.chance = guards.Chance()
-        self.known: list[Any] = []  # objects that requests name by their number
+        self.known: list[Any] = []  # objects that requests refer to by index
         self.module = ModuleType(MODULE)
         names = vars(self.module)
         names["__builtins__"] = builtins
@@ -147,7 +147,7 @@ class Nursery:
 
 
 class Child:
-    """One sandboxed process, as it serves its socket."""
+    """A sandboxed process that serves requests on its socket."""
 
     def __init__(self, channel: wire.Channel, nursery: Nursery, birth: Birth) -> None:
         self.channel, self.birth = channel, birth
@@ -156,14 +156,14 @@ class Child:
         self.subject = LocalSubject(self.names, nursery.closed)
         self.contexts: dict[int, ChildContext] = {}  # of its nodes, by number
         self.nodes: dict[int, Any] = {}
-        self.acting: ChildContext | None = None  # whose turn it is
+        self.acting: ChildContext | None = None  # the running node's context
         self.known, self.labs = nursery.known, nursery.labs
         self.chance.seed(birth.number)
 
     def run_cells(self) -> None:
-        """Run the cells in order; a statement that fails costs what depends on it.
+        """Run the cells in order; a failing statement does not stop the later ones.
 
-        So a plot above a class, which works in the notebook, does not lose the class.
+        So a plot above a class, which works only in the notebook, does not lose it.
         """
         cells = self.birth.cells
         if self.birth.is_trial:
@@ -183,8 +183,8 @@ class Child:
     def _compiled(self) -> list[tuple[Cell, list[CodeType]]]:
         """Compile all cells, and report on each; return those that compile.
 
-        That is before any of them runs. The zygote believes these reports, for it
-        compiles without limits: no code of the student's may write one.
+        This happens before any cell runs, so student code cannot forge a report. The
+        zygote relies on these reports, because it compiles without limits.
         """
         flags, done = 0, []
         for cell, _ in self.birth.cells:
@@ -208,7 +208,7 @@ class Child:
             number, self.chance.now_s, task, *args = pickle.loads(
                 self.channel.receive()
             )
-            guards.taken()  # by what was unpickled
+            guards.taken()  # discard uses during unpickling
             self.channel.send(self._answer(number, getattr(self, f"_do_{task}"), args))
 
     def _do_make(
@@ -221,7 +221,7 @@ class Child:
         self.nodes[node] = kind(context, config)
 
     def _do_look(self, name: str, spec: Any) -> None:
-        """Find out whether there is such a class, with the methods it needs."""
+        """Check that the class exists and has the required methods."""
         self.subject.protocol(name, spec)
 
     def _do_hear(self, node: int, sender: Address, data: bytes) -> None:
@@ -253,16 +253,16 @@ class Child:
         return self.subject.value(name)
 
     def _do_judge(self, room: str, check_id: str, case: Any) -> bytes:
-        """Make a check here, with everything in this one process, as a notebook does.
+        """Run a whole check inside this process, as a notebook does.
 
-        What comes out may be forged, so it may lower a grade and never raise it.
+        The result may be forged, so it can lower a grade but never raise it.
         """
         check = self.labs[room][check_id]
         verdict = check.examine(self.subject, case)
         return msgspec.json.encode(verdict)
 
     def _turn_of(self, node: int) -> Any:
-        """Return a node whose turn it is now: what is done counts as its doing."""
+        """Return a node and make it the active one, whose effects are reported."""
         self.acting = self.contexts[node]
         return self.nodes[node]
 
@@ -282,7 +282,7 @@ class Child:
         return wire.encode(answer)
 
     def _told(self, error: BaseException, where: str) -> wire.Raised:
-        """Return what to say of an error; its own methods may be as bad as it is."""
+        """Describe an error for the grader, even if its own methods raise."""
         try:
             if isinstance(error, RemoteProtocolError):
                 return wire.Raised("RemoteProtocolError", _clip(error.reason, 80))
@@ -301,7 +301,7 @@ _clip = wire.clipped
 
 
 def live(channel: wire.Channel, nursery: Nursery, birth: Birth) -> None:
-    """Be a sandboxed process until the other end closes; does not return."""
+    """Run the child process until the other end closes; does not return."""
     try:
         child = Child(channel, nursery, birth)
         child.run_cells()
@@ -309,10 +309,10 @@ def live(channel: wire.Channel, nursery: Nursery, birth: Birth) -> None:
     except wire.Broken:
         os._exit(0)
     finally:
-        os._exit(1)  # no clean-up of the student's runs, nor any of ours
+        os._exit(1)  # skip all cleanup handlers, the student's and ours
 
 
-# Cells as a child runs them: source text with a number and a title.
+# Compiling the cells that a child runs.
 
 AWAIT = ast.PyCF_ALLOW_TOP_LEVEL_AWAIT
 FUTURE_FLAGS = sum(
@@ -323,14 +323,14 @@ FUTURE_FLAGS = sum(
 def compiled(cell: Cell, flags: int = 0) -> tuple[list[CodeType], int]:
     """Compile a cell statement by statement, as IPython does; tracebacks show lines.
 
-    `flags` are those of the cells before it, for ``from __future__`` holds for all that
-    follow; returned are its code and the flags for the next one. A text that is no
-    Python, or is meant to hurt a compiler, raises SyntaxError, ValueError,
-    RecursionError or MemoryError.
+    `flags` come from the earlier cells, since ``from __future__`` applies to all later
+    ones. Returns the code and the flags for the next cell. Invalid Python, or source
+    crafted to overload the compiler, raises SyntaxError, ValueError, RecursionError or
+    MemoryError.
     """
     name = f"<{cell.title}>"
     lines = cell.source.splitlines(keepends=True)
-    # No time of change: `linecache` then never looks for a file of that name.
+    # With no modification time, `linecache` never looks for a file of that name.
     linecache.cache[name] = (len(cell.source), None, lines, name)
     # A statement with a top-level await becomes a coroutine, which is never run.
     whole = compile(cell.source, name, "exec", flags | AWAIT, dont_inherit=True)

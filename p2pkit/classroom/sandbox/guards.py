@@ -1,8 +1,8 @@
-"""Modules that are not there when a lab is graded.
+"""Import restrictions and deterministic clocks for student code in the sandbox.
 
-A student may import matplotlib at the top of a cell for a plot of their own. That must
-not cost them what stands below it, so such an import succeeds, and only what is then
-done with the module fails, with a sentence that names it.
+A student may import matplotlib at the top of a cell for a plot. That must not break the
+code below it, so importing an unavailable module succeeds, and only calling into it
+fails, with an error that names the module.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from p2pkit.core import LabError
 from p2pkit.harness.subject import TURNS, Endless
 
 MODULE = "solution"
-"""The name under which the student's cells are a module."""
+"""The module name under which the student's cells run."""
 
 STANDARD = frozenset([
     "__future__", "abc", "array", "base64", "binascii", "bisect", "calendar", "cmath",
@@ -42,11 +42,11 @@ LIBRARIES = frozenset({"msgspec", "networkx", "numpy", "typing_extensions"})
 LABS = "p2pkit.classroom.labs"
 
 OURS = (LABS, "p2pkit.core", "p2pkit.faults", "p2pkit.protocols")
-"""Rooms of the kit that student code may import."""
+"""Packages of p2pkit that student code may import."""
 
 
 class Absent(ModuleType):
-    """Stands for a module, or for what is in it; it cannot be called."""
+    """A stub for an unavailable module or its attributes; calling it raises."""
 
     def __getattr__(self, name: str) -> Any:
         if name.startswith("__"):
@@ -54,7 +54,7 @@ class Absent(ModuleType):
         return Absent(f"{self.__name__}.{name}")
 
     def __call__(self, *_args: object, **_kwargs: object) -> Any:
-        """Refuse, with a sentence that names it."""
+        """Raise an ImportError that names the unavailable object."""
         reason = (
             f"{self.__name__} is not there when a lab is graded: keep it out of what "
             "your solution calls"
@@ -63,7 +63,7 @@ class Absent(ModuleType):
 
 
 class Quiet(Absent):
-    """Stands for what is the notebook's own, such as `lab`; does nothing."""
+    """A no-op stub for a notebook-only object such as `lab`."""
 
     def __getattr__(self, name: str) -> Any:
         if name.startswith("__"):
@@ -75,16 +75,16 @@ class Quiet(Absent):
 
 
 class AbsentFinder:
-    """The last finder on `sys.meta_path`, and its loader.
+    """The only finder on `sys.meta_path`, and its loader: it supplies stub modules.
 
-    It finds whatever a cell imports, and what the kit imports for it. A library that
-    looks whether another one is there is told the truth.
+    It handles imports by a cell, and p2pkit's lazy imports for it. A library that
+    probes for an optional dependency still gets an ImportError.
     """
 
     def find_spec(
         self, name: str, _path: Sequence[str] | None, _target: object = None
     ) -> ModuleSpec | None:
-        """Return a specification by which an `Absent` is made, for a cell."""
+        """Return a spec for an `Absent` stub if the import comes from a cell."""
         frame: FrameType | None = sys._getframe(1)
         while frame is not None and "importlib" in frame.f_code.co_filename:
             frame = frame.f_back
@@ -97,11 +97,11 @@ class AbsentFinder:
         return Absent(spec.name)
 
     def exec_module(self, module: ModuleType) -> None:
-        """Do nothing: there is nothing in it."""
+        """Do nothing: a stub has no code."""
 
 
 def is_allowed(name: str) -> bool:
-    """Tell whether student code may import a module.
+    """Return whether student code may import a module.
 
     Examples
     --------
@@ -115,19 +115,19 @@ def is_allowed(name: str) -> bool:
 
 def load_allowed(names: Sequence[str]) -> None:
     """Import those of `names` that are allowed, while files can still be read."""
-    more = ["numpy.random"] if "numpy" in names else []  # it is loaded late
+    more = ["numpy.random"] if "numpy" in names else []  # numpy loads it lazily
     for name in [*names, *more]:
         if is_allowed(name):
             try:
                 importlib.import_module(name)
             except ImportError:
-                continue  # the student's own error, said where they import it
+                continue  # reported later, at the student's import statement
 
 
 def take_away_judges() -> dict[str, Any]:
-    """Return the labs that are loaded, by module, and let nobody import their checks.
+    """Return the loaded labs by package name, and make their checks unimportable.
 
-    Checks know what is right, as functions that a student could hand in.
+    The checks contain reference functions that a student could hand in as a solution.
     """
     labs = {}
     for room, module in loaded_labs().items():
@@ -139,9 +139,9 @@ def take_away_judges() -> dict[str, Any]:
 
 
 def forget_checks() -> None:
-    """Let nothing of the labs be left but what students are given.
+    """Unload everything of the labs except what students are given.
 
-    What is not in memory cannot be found there, however deep somebody digs.
+    Code that is not in memory cannot be found by any introspection.
     """
     for room, module in loaded_labs().items():
         given = _given(room, module)
@@ -165,7 +165,7 @@ def loaded_labs() -> dict[str, ModuleType]:
 
 
 def _given(room: str, module: ModuleType) -> set[str]:
-    """Return the names of a lab's modules behind what students import from it."""
+    """Return the names of the lab's modules that its public API depends on."""
     names = vars(module)
     values = [names[one] for one in module.__all__ if one != "LAB"]
     for one in list(values):
@@ -181,7 +181,7 @@ def _given(room: str, module: ModuleType) -> set[str]:
 
 
 def _home(value: Any) -> str:
-    """Return the module that something comes from, or that it is."""
+    """Return the name of the module that defines a value, or of a module itself."""
     name = value.__name__ if isinstance(value, ModuleType) else None
     return name or getattr(value, "__module__", None) or ""
 
@@ -192,31 +192,31 @@ def _no_experiment(*_: object) -> Any:
 
 
 def look(*_signal: object) -> None:
-    """End a call that does not come to its end; called when so much work was done."""
+    """Interrupt a call that seems endless; the handler of the CPU timer signal."""
     if TURNS.is_stuck():
         raise Endless
 
 
 def close_the_door() -> None:
-    """Let every import from now on find what is loaded, or a stand-in."""
+    """Restrict all further imports to loaded modules and stubs."""
     sys.path.clear()
     sys.path_hooks.clear()
     sys.path_importer_cache.clear()
     sys.meta_path[:] = [AbsentFinder()]
 
 
-# Clocks and chance that are not the context's: made repeatable, and reported.
+# Clocks and randomness outside the context: made deterministic, and reported.
 #
-# Student code that asks the machine for the time or for random numbers would get
-# another grade each time. In the sandbox these answer from the run's clock and from a
-# seed of the process, and what was asked is noted. Two processes have different seeds,
-# so a check that runs the same scenario twice sees the difference, each time alike.
+# Student code that reads the system clock or global random numbers would get a
+# different grade each time. In the sandbox these use the run's clock and a per-process
+# seed, and each use is recorded. Processes have different seeds, so a check that runs a
+# scenario twice detects the nondeterminism, reproducibly.
 
 CLOCKS = ("time", "monotonic", "perf_counter", "process_time", "thread_time")
-"""Functions of `time` in seconds; each has a twin in nanoseconds."""
+"""Functions of `time` that return seconds; each has a nanosecond variant."""
 
 CALENDARS = ("gmtime", "localtime", "ctime")
-"""Functions of `time` that take a moment, or else the present one."""
+"""Functions of `time` that take a timestamp and default to the current time."""
 
 NAMES = frozenset(
     [f"time.{name}{end}" for name in (*CLOCKS, "clock_gettime") for end in ("", "_ns")]
@@ -224,18 +224,18 @@ NAMES = frozenset(
     + [f"random.{name}" for name in random.__all__]
     + ["os.urandom", "os.getrandom", "datetime.now", "random.Random()"]
 )
-"""All that may be noted. What a process says beyond it is not listened to: notes are
-read by students, and what they did not know is not to reach them that way."""
+"""All names that may be reported. The grader ignores any other: students read these
+notices, which must not become a channel that leaks hidden data."""
 
 asked: dict[str, None] = {}
-"""What was used since it was last emptied, in order of first use."""
+"""The names used since the last `taken` call, in order of first use."""
 
 
 class Chance:
-    """What stands in for this process's clocks and generators, once it is made."""
+    """Deterministic replacements for the process's clocks and random generators."""
 
     def __init__(self) -> None:
-        self.now_s = 0.0  # what clocks show; to be set by whoever knows it
+        self.now_s = 0.0  # the time that clocks show; set with each request
         self._ahead_ns = 0
         self._source = source = random.Random(0)
         self._shared = shared = random._inst
@@ -253,11 +253,11 @@ class Chance:
         random.Random = _kind(source)  # type: ignore[misc]
 
     def _stop_calendars(self) -> None:
-        """Let what reads the time of day read it here."""
+        """Patch the functions that read the time of day to use the fake clock."""
         for name in CALENDARS:
             real = getattr(time, name)
             setattr(time, name, _noted(f"time.{name}", self._at(real)))
-        # Whichever clock is asked for: they are one and the same here.
+        # All clock ids read the same fake clock.
         shown = {"clock_gettime": lambda _: self._ns() / 1e9,
                  "clock_gettime_ns": lambda _: self._ns()}  # fmt: skip
         for name, call in shown.items():
@@ -265,15 +265,15 @@ class Chance:
         datetime.datetime = _moments(lambda: self._ns() / 1e9)  # type: ignore[misc]
 
     def _at(self, real: Callable[..., Any]) -> Callable[..., Any]:
-        """Return a function of a moment whose default is ours."""
+        """Wrap a calendar function so that it defaults to the fake time."""
         return lambda at_s=None: real(self._ns() / 1e9 if at_s is None else at_s)
 
     def seed(self, number: int) -> None:
-        """Begin anew, as process number so and so: no two are alike."""
+        """Reseed the generators and offset the clock by the process's number."""
         self._source.seed(number)
         self._shared.seed(number)
         self._ahead_ns = number * 1_000_000
-        arrays = sys.modules.get("numpy.random")  # where the lab uses it
+        arrays = sys.modules.get("numpy.random")  # if the lab uses it
         if arrays is not None:
             arrays.seed(number)
 
@@ -282,7 +282,7 @@ class Chance:
 
 
 def taken() -> list[str]:
-    """Return what was used since the last call."""
+    """Return and clear the names used since the last call."""
     names = list(asked)[:16]
     asked.clear()
     return names
@@ -298,7 +298,7 @@ def _noted(name: str, call: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _kind(source: random.Random) -> type[random.Random]:
-    """Return a class of generators whose seed, where none is given, is ours."""
+    """Return a `Random` subclass that takes its default seed from `source`."""
 
     class Random(random.Random):
         def seed(self, a: Any = None, version: int = 2) -> None:
@@ -312,7 +312,7 @@ def _kind(source: random.Random) -> type[random.Random]:
 
 
 def _moments(now_s: Callable[[], float]) -> type[datetime.datetime]:
-    """Return a class of moments, of which the present one is ours."""
+    """Return a `datetime` subclass whose current time is `now_s()`."""
 
     class Moment(datetime.datetime):
         @classmethod

@@ -1,4 +1,4 @@
-"""The sandbox as its owner sees it: zygotes, their children, and who holds nodes."""
+"""The grader's side of the sandbox: zygotes, child processes, and sandboxed nodes."""
 
 from __future__ import annotations
 
@@ -38,18 +38,18 @@ from p2pkit.harness.subject import (
 from p2pkit.net.node import NetContext
 
 MEMORY_OF_ALL = 1024 * MIB
-"""What all children may fill together, beyond the least share of each."""
+"""Memory budget of all children together; each still gets `LEAST_MEMORY`."""
 
 LEAST_MEMORY = 16 * MIB
-"""A process takes one or two, and each node of a lab that it holds as much again."""
+"""Minimum memory per child. A process needs 1 to 2 MiB, and so does each node in it."""
 
 MANY = 128
-"""Children from which on forgotten ones are looked for: simulations are in cycles."""
+"""Children at which to run the collector, since simulations hold nodes in cycles."""
 
 ENDLESS = "does a loop never stop?"
 
 START_S = 60.0
-"""Time until a zygote has imported what it needs, on a machine that is very busy."""
+"""Timeout for a zygote to finish its imports, even on a heavily loaded machine."""
 
 _START = (
     "import sys; sys.path[:] = {path!r}; import p2pkit.classroom.labs as labs; "
@@ -63,9 +63,9 @@ class SandboxUnavailable(LabError):
 
 
 def require_walls(trust: bool) -> None:
-    """Refuse to run student code where no filter of system calls would hold it.
+    """Raise `SandboxUnavailable` if student code would run without a seccomp filter.
 
-    Windows is refused even with `trust`: no process can be forked there.
+    Windows is rejected even with `trust`, because it cannot fork.
     """
     is_windows = platform.system() == "Windows"
     why = walls.why_not() if is_windows or not trust else ""
@@ -83,9 +83,9 @@ def require_walls(trust: bool) -> None:
 
 
 def why_no_sandbox() -> str:
-    """Return why student code cannot be run in a sandbox; an empty string if it can.
+    """Return why the sandbox is unavailable, or an empty string if it works.
 
-    A child is made as for a submission, since a container may refuse any step of it.
+    It starts a real child, since a container may block any step of that.
     """
     if why := walls.why_not():
         return why
@@ -99,11 +99,11 @@ def why_no_sandbox() -> str:
 
 
 class Sandbox:
-    """Runs the cells of one submission in processes that can do nothing else.
+    """A set of isolated processes that run the cells of one submission.
 
-    `preload` are the modules that the cells import, and the lab's own; from those in
-    `closed` they may take nothing. With `trust` it does without the filter of system
-    calls, where there is none.
+    `preload` lists the modules that the cells and the lab import; the cells may not use
+    those in `closed`. With `trust`, the system call filter is not installed, so it also
+    runs where there is none.
     """
 
     def __init__(
@@ -118,20 +118,20 @@ class Sandbox:
         self.preload = tuple(one for one in preload if not is_within(one, closed))
         self.closed, self.trust = tuple(closed), trust
         self.limits = limits or Limits()
-        self.notices: dict[str, int] = {}  # sentences about the code, and how often
-        self.account = Account(Allowance())  # of the check that is going on
-        self.run: object = None  # stands for the run in virtual time that is going on
+        self.notices: dict[str, int] = {}  # remarks about the code, with counts
+        self.account = Account(Allowance())  # of the current check
+        self.run: object = None  # identifies the current run in virtual time
         self.hosts = Hosts(lambda cells: self._grown(self._bare, cells))
         self._process: subprocess.Popen[bytes] | None = None
         self._born = 0
-        self._numbers: list[int] = []  # of the cells that are loaded
-        self._granted: dict[int, int] = {}  # bytes of memory, by number
+        self._numbers: list[int] = []  # of the loaded cells
+        self._granted: dict[int, int] = {}  # bytes of memory, by child number
         self._mother_of: dict[int, Mother] = {}
         self._collect_at = MANY
 
     def __enter__(self) -> Self:
         environment = {"PYTHONHASHSEED": "0", "LANG": "C.UTF-8", "PATH": ""}
-        # A thread that numpy starts would be lost in a fork, with its locks.
+        # Threads that numpy starts would not survive a fork, but their locks would.
         environment |= {"OPENBLAS_NUM_THREADS": "1", "OMP_NUM_THREADS": "1"}
         path = [os.path.abspath(one) for one in sys.path]
         with ExitStack() as theirs:
@@ -163,17 +163,17 @@ class Sandbox:
         self._bare.close()
         self._knowing.close()
         if self._process is not None:
-            # Its children go with it: the kernel sees to that.
+            # The kernel kills its children too (see `die_with`).
             self._process.kill()
             self._process.wait()
 
     def open_account(self, allowance: Allowance | None = None) -> Account:
-        """Begin a new account, for a new check; return it."""
+        """Start and return a new resource account for the next check."""
         self.account = Account(allowance or Allowance())
         return self.account
 
     def load(self, cells: Sequence[Cell]) -> None:
-        """Take the cells that children run from now on; they must compile."""
+        """Set the cells that children run from now on; they must compile."""
         for mother in (self._bare, self._knowing):
             mother.order(zygote.Order(do="load", cells=list(cells)))
         self._numbers = [one.number for one in cells]
@@ -185,10 +185,10 @@ class Sandbox:
         *,
         knows_checks: bool = False,
     ) -> Remote:
-        """Make a process that has run some cells, or all, and waits for requests.
+        """Fork a process that runs some cells, or all, and then waits for requests.
 
-        Without `limits` of its own it is one of many, and shares memory with them. If
-        it `knows_checks`, those of the lab can be made inside.
+        Without its own `limits` it gets a share of the common memory budget. With
+        `knows_checks`, the lab's checks can run inside it.
         """
         self.account.on_child()
         mother = self._knowing if knows_checks else self._bare
@@ -197,7 +197,7 @@ class Sandbox:
     def _grown(
         self, mother: Mother, only: Sequence[int] | None, limits: Limits | None = None
     ) -> Remote:
-        """Make a process that has run some cells, once the forgotten are gone."""
+        """Fork a process that runs some cells, after collecting unused children."""
         if len(self._mother_of) >= self._collect_at:
             gc.collect()
             self._collect_at = max(MANY, 2 * len(self._mother_of))
@@ -205,12 +205,12 @@ class Sandbox:
         return self._fork(mother, own, self._numbers if only is None else only)
 
     def trial(self, cells: Sequence[Cell], limits: Limits) -> Remote:
-        """Make a process that tries cells out and reports on each."""
+        """Fork a process that tests cells and reports on each."""
         return self._fork(self._knowing, limits, (), cells)
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
-        """Hold that the nodes made meanwhile are of one run, see `hosts`."""
+        """Mark the nodes created in this block as part of one run, see `hosts`."""
         self.run = object()
         try:
             yield
@@ -218,24 +218,24 @@ class Sandbox:
             self.run = None
 
     def notice(self, sentence: str, count: int = 1) -> None:
-        """Keep something that whoever grades should know; `count` is how often."""
+        """Record a remark for the grader, as having occurred `count` times."""
         if sentence in self.notices or len(self.notices) < 50:
             self.notices[sentence] = self.notices.get(sentence, 0) + count
 
     def end(self, number: int) -> zygote.Death:
-        """End a child, if it still lives; return how it ended."""
+        """Terminate a child if it is still running; return how it exited."""
         self._granted.pop(number, None)
         return self._mother_of.pop(number).end(number)
 
     def forget(self, number: int) -> None:
-        """Have a child ended when there is time for it."""
+        """Schedule a child for termination with the next order to its zygote."""
         mother = self._mother_of.pop(number, None)
         if mother is not None:
             del self._granted[number]
             mother.forget(number)
 
     def know(self, thing: object) -> int:
-        """Have nodes know an object, as they are made; return its number."""
+        """Share an object with children forked from now on; return its index."""
         return self._bare.know(thing)
 
     def _share(self) -> int:
@@ -259,13 +259,13 @@ class Sandbox:
         return Remote(self, number, mother.fork(order), limits)
 
 
-# One process, and what makes it, as the grader sees them: one request, one answer.
+# The grader's handles for a child process and for a zygote.
 
 
 class Remote:
-    """The grader's end of one sandboxed process: one request, one answer.
+    """The grader's connection to one sandboxed process: one reply per request.
 
-    It is what its socket says it is; no answer can come in another's name.
+    The socket identifies the process, so no reply can impersonate another one.
     """
 
     def __init__(
@@ -274,14 +274,14 @@ class Remote:
         self.sandbox, self.number, self.limits = sandbox, number, limits
         sock.settimeout(limits.reply_s)
         self.channel = wire.Channel(sock, limits.reply_bytes)
-        self.calls, self.waited_s = 0, 0.0  # for answers, in all its life
+        self.calls, self.waited_s = 0, 0.0  # totals over the process's lifetime
         self.dead, self.was_grave, self.has_gone = "", False, False
 
     def ask(self, now_s: float, task: str, *args: Any) -> wire.Answer:
-        """Return the answer to one request; a `StudentError` says why there is none.
+        """Send a request and return the reply, or raise `StudentError` with the cause.
 
-        The process has ended, or is ended because it breaks a limit or a rule, or the
-        account of the check is used up.
+        It raises if the process has exited, is killed for breaking a limit or a rule,
+        or the check's account is exhausted.
         """
         if self.dead:
             raise StudentError(self.dead)
@@ -311,7 +311,7 @@ class Remote:
         return answer
 
     def reports(self, count: int) -> list[wire.CellReport]:
-        """Return the reports of a trial, as far as it got."""
+        """Return up to `count` cell reports, fewer if the trial stopped early."""
         return list(itertools.islice(self._reports(), count))
 
     def _reports(self) -> Iterator[wire.CellReport]:
@@ -321,22 +321,22 @@ class Remote:
         except (wire.Broken, ConnectionError):
             self.has_gone = True
         except (OSError, wire.TooLong, msgspec.MsgspecError, ValueError):
-            pass  # it is there, and says nothing, or nothing that makes sense
+            pass  # still running, but silent or sending garbage
 
     def close(self) -> None:
-        """Count this process out; it is ended before the next one is made."""
+        """Release this process; it is terminated before the next one is forked."""
         if not self.dead:
             self.refuse("this node's process was closed")
 
     def refuse(self, why: str) -> None:
-        """Listen to this process no more, and end it when there is time for it."""
+        """Stop accepting replies from this process, and schedule its termination."""
         self.dead = why
         self.sandbox.forget(self.number)
 
     def end(self, why: str = "") -> str:
-        """End the process now; return how it ended, or else `why` we end it."""
+        """Terminate the process now; return how it died, or else the given reason."""
         death, limit_s = self.sandbox.end(self.number), self.limits.cpu_s
-        # The kernel counts that time in another way for its limit than for its report.
+        # The kernel accounts CPU time differently for the limit and for the report.
         was_spent = death.signal == signal.SIGKILL and not death.was_ours
         if was_spent or death.cpu_s > limit_s - 0.5:
             self.was_grave = True
@@ -346,7 +346,7 @@ class Remote:
         return why or f"ended itself with status {death.status}"
 
     def _heed(self, answer: wire.Answer) -> None:
-        """Look at an answer's form, and note what it says of the code."""
+        """Validate a reply, and record notices about the code that sent it."""
         if answer.number != self.calls or self.channel.has_more:
             self._fail("answered what it was not asked")
         if len(answer.effects) > self.limits.effects:
@@ -357,7 +357,7 @@ class Remote:
             self.sandbox.notice(f"it uses {name}, which is not the context's")
 
     def _fail(self, why: str = "", is_grave: bool = False) -> NoReturn:
-        """End the process, and say why."""
+        """Terminate the process, and raise `StudentError` with the reason."""
         self.was_grave = is_grave
         self.dead = f"the process your code runs in {self.end(why)}"
         self.sandbox.notice(self.dead)
@@ -373,21 +373,21 @@ def _signal_name(number: int) -> str:
 
 
 class Mother:
-    """A zygote that can be given orders, by a socket connected to it."""
+    """The grader's client for one zygote, connected by a control socket."""
 
     def __init__(self, control: socket.socket) -> None:
         self._control = control
-        self._socks: dict[int, socket.socket] = {}  # of children that live
-        self._done: dict[int, socket.socket] = {}  # of those to be ended
+        self._socks: dict[int, socket.socket] = {}  # of running children
+        self._done: dict[int, socket.socket] = {}  # of children to terminate
         self._known: dict[bytes, int] = {}
 
     def close(self) -> None:
-        """Close all sockets; zygote and children end."""
+        """Close all sockets, which makes the zygote and its children exit."""
         for sock in [self._control, *self._socks.values(), *self._done.values()]:
             sock.close()
 
     def order(self, order: zygote.Order, handed: socket.socket | None = None) -> None:
-        """Tell the zygote what to do, and which children to end first."""
+        """Send the zygote an order, with the children to terminate first."""
         done, self._done = self._done, {}
         order.done = list(done)
         text = zygote.encode_order(order)
@@ -404,7 +404,7 @@ class Mother:
             sock.close()
 
     def fork(self, order: zygote.Order) -> socket.socket:
-        """Have a child made; return the socket it listens to."""
+        """Fork a child; return the socket connected to it."""
         ours, theirs = socket.socketpair()
         self._socks[order.child] = ours
         with theirs:
@@ -412,7 +412,7 @@ class Mother:
         return ours
 
     def know(self, thing: object) -> int:
-        """Have children know an object, as they are made; return its number."""
+        """Share an object with children forked from now on; return its index."""
         key = pickle.dumps(thing)
         if key not in self._known:
             self._known[key] = len(self._known)
@@ -420,7 +420,7 @@ class Mother:
         return self._known[key]
 
     def end(self, child: int) -> zygote.Death:
-        """End a child, if it still lives; return how it ended."""
+        """Terminate a child if it is still running; return how it exited."""
         self._socks.pop(child).close()
         self.order(zygote.Order(do="end", child=child))
         try:
@@ -429,7 +429,7 @@ class Mother:
             raise self._lost() from error
 
     def forget(self, child: int) -> None:
-        """Have a child ended with the next order; its socket stays until then."""
+        """Terminate a child with the next order; its socket stays open until then."""
         self._done[child] = self._socks.pop(child)
 
     def _lost(self) -> SandboxUnavailable:
@@ -444,12 +444,12 @@ class Mother:
 
 
 class SandboxSubject:
-    """A `harness.Subject` whose classes, functions and answers are elsewhere.
+    """A `harness.Subject` whose classes, functions and answers run in the sandbox.
 
-    One is made for each check: its functions and answers that come from the same cells
-    share one process, with `limits`; its nodes live in others, see `Hosts`. `structs`
-    are the lab's own classes, which functions and answers may be made of. `behind`
-    takes a name and returns the numbers of the cells behind it: only those are run.
+    Each check gets its own. Functions and answers from the same cells share one
+    process, with `limits`; nodes run in others, see `Hosts`. `structs` are the lab's
+    classes that returned values may contain. `behind` maps a name to the numbers of the
+    cells that it depends on: only those are run.
     """
 
     def __init__(
@@ -479,7 +479,7 @@ class SandboxSubject:
         self._ask("own", names[0], names)
 
     def close(self) -> None:
-        """End the processes that calls run in."""
+        """Release the processes that ran function calls."""
         for caller in self._callers.values():
             caller.close()
         self._callers.clear()
@@ -503,18 +503,18 @@ class SandboxSubject:
         return caller
 
 
-# A protocol whose nodes live in sandboxed processes, no two of a run in one.
+# A protocol whose nodes run in sandboxed processes, separate for each node of a run.
 #
-# Drivers run it like any other: what a node is told crosses to its process, what it did
-# comes back as data, and happens here, in order. So the journal, the clock, chance and
-# the network stay with the grader.
+# Drivers run it like any other: inputs are forwarded to the node's process, and its
+# effects come back as data and are applied here, in order. So the grader keeps control
+# of the journal, the clock, randomness and the network.
 
 MOST_TIMERS = 10_000
-"""Timers that one node may have set."""
+"""Maximum pending timers per node."""
 
 
 class Sandboxed(Examined):
-    """A student's class as drivers see it; each instance has room in a process."""
+    """A proxy for a student's class; each instance is backed by a sandboxed node."""
 
     sandbox: ClassVar[Sandbox]
     name: ClassVar[str]
@@ -551,7 +551,7 @@ class Sandboxed(Examined):
             return loaded(value, self.spec.messages)
 
     def stop(self) -> None:
-        """Let the class inside say goodbye, if it has a word for it."""
+        """Call the sandboxed node's `stop` method, if it has one."""
         self._do("stop")
 
     def _do(self, method: str, *args: Any) -> bytes:
@@ -573,7 +573,7 @@ class Sandboxed(Examined):
         return answer.value
 
     def _apply(self, effect: wire.Effect) -> None:
-        """Let happen what the node did, if it is something a node can do."""
+        """Validate one effect of the node and apply it."""
         match effect:
             case wire.Sent(to) | wire.Opened(to) if self._is_outside(to):
                 self.sandbox.notice("it sends to addresses that are not its peers'")
@@ -595,9 +595,9 @@ class Sandboxed(Examined):
                 self._refuse("did what its carrier does not have")
 
     def _is_outside(self, to: Address) -> bool:
-        """Tell whether an address is real, and not that of a node of this run.
+        """Return whether a real address does not belong to a node of this run.
 
-        This machine's own services listen on loopback, too.
+        Loopback is not safe either: the machine's own services listen there.
         """
         return self._is_on_sockets and to not in self.places
 
@@ -632,7 +632,7 @@ class Sandboxed(Examined):
         self._order("ring", number)
 
     def _refuse(self, what: str) -> NoReturn:
-        """Refuse an answer that no honest child gives, and all that follow."""
+        """Reject a reply that no honest child would send, and all later ones."""
         reason = f"the process your code runs in {what}"
         self.sandbox.notice(reason)
         self._room.host.remote.refuse(reason)
@@ -642,9 +642,9 @@ class Sandboxed(Examined):
 def sandboxed(
     sandbox: Sandbox, name: str, spec: ProtocolSpec, cells: Sequence[int] | None = None
 ) -> type[Sandboxed]:
-    """Return a class that drivers can run, with the student's class `name` inside.
+    """Return a class for drivers that runs the student's class `name` sandboxed.
 
-    Its nodes run these cells first; all, if none are given.
+    Its nodes first run the given cells, by default all.
     """
     known, places = sandbox.know(spec), set[Address]()
     face = {"sandbox": sandbox, "known": known, "cells": cells, "places": places}
@@ -652,7 +652,7 @@ def sandboxed(
 
 
 def loaded(data: bytes, known: Sequence[type]) -> Any:
-    """Return a value that came out of the sandbox; `StudentError` if it is none."""
+    """Decode a value from the sandbox; raise `StudentError` if it is not plain."""
     try:
         return wire.load(data, known)
     except wire.NotPlain as error:
@@ -661,7 +661,7 @@ def loaded(data: bytes, known: Sequence[type]) -> Any:
 
 
 def error_of(raised: wire.Raised) -> LabError | RemoteProtocolError:
-    """Return the error to raise here for one that was raised there."""
+    """Return the local exception for an error raised in the sandbox."""
     match raised.kind:
         case "RemoteProtocolError":
             return RemoteProtocolError(raised.text)
@@ -674,22 +674,21 @@ def error_of(raised: wire.Raised) -> LabError | RemoteProtocolError:
     return StudentError(raised.text, raised.lines)
 
 
-# Hosts: processes that hold nodes, each node of another run.
+# Hosts: processes that hold nodes, at most one from each run.
 #
-# Two nodes of one run never share a process: what one knows, the other has to be told.
-# But nodes of different runs may, as a station of yesterday's network tells nobody in
-# today's anything. So a process is made for the first run with a node at some address,
-# and serves that address in the runs that follow: making one costs as much as fifty
-# messages do.
+# Two nodes of one run never share a process, so they can communicate only by messages.
+# Nodes of different runs may, because one run's state is of no use in another. So a
+# process is forked for the first run with a node at some address, and is reused for
+# that address in later runs: a fork costs as much as fifty messages.
 
 MOST_NODES = 8
-"""Nodes that one process holds in its life: they share its limits."""
+"""Maximum nodes that one process holds over its lifetime; they share its limits."""
 
 USED = 4
-"""A process of which a fourth of its processor time may be used takes nobody in."""
+"""A process that may have used 1/4 of its CPU limit accepts no new node."""
 
 MOST_KEPT = 256
-"""Processes that wait for the next run."""
+"""Maximum idle processes kept for later runs."""
 
 
 class Host:
@@ -702,25 +701,25 @@ class Host:
         self._is_kept = True
 
     def can_serve(self, run: object) -> bool:
-        """Tell whether a node of a run may live here: it is the first one of that."""
+        """Return whether this process can accept a node of the given run."""
         remote = self.remote
         is_fresh = remote.waited_s < remote.limits.cpu_s / USED
         is_free = self.nodes < MOST_NODES and run is not self.run
         return is_free and is_fresh and not remote.dead
 
     def let(self, run: object) -> Room:
-        """Return room for a node of a run."""
+        """Allocate a slot for a node of a run."""
         self.run = run
         self.nodes += 1
         return Room(self, self.nodes)
 
     def left(self) -> None:
-        """Be told that a node is not needed any more."""
+        """Record that one of the nodes is no longer needed."""
         self._leavers += 1
         self._close_if_empty()
 
     def retire(self) -> None:
-        """Take no more nodes; the process ends with the last one."""
+        """Accept no more nodes; the process is closed when the last is released."""
         self._is_kept = False
         self._close_if_empty()
 
@@ -730,25 +729,25 @@ class Host:
 
 
 class Room:
-    """Where one node lives: a process, and the node's number in it."""
+    """The location of one node: its process and its number there."""
 
     def __init__(self, host: Host, number: int) -> None:
         self.host, self.number = host, number
 
     def leave(self) -> None:
-        """Be done with the node."""
+        """Release the node."""
         self.host.left()
 
 
 class Hosts:
-    """The hosts of a sandbox; `make` makes a process that has run these cells."""
+    """The pool of host processes; `make` forks one that has run the given cells."""
 
     def __init__(self, make: Callable[[Sequence[int] | None], Remote]) -> None:
         self._make = make
         self._kept: dict[tuple[tuple[int, ...] | None, Address], Host] = {}
 
     def room(self, cells: Sequence[int] | None, address: Address, run: object) -> Room:
-        """Return room for a node; one that is of no run gets a process for itself."""
+        """Allocate a slot for a node; one outside any run gets a dedicated process."""
         if run is None:
             host = Host(self._make(cells))
             room = host.let(run)

@@ -1,12 +1,12 @@
-"""The filter of system calls that a sandboxed process puts on and can never take off.
+"""Process isolation: an irreversible seccomp filter, resource limits, and accounting.
 
-It lists what is allowed, and all else fails with "operation not permitted": Python
-then raises an error that a student can read. Nothing on the list opens a file or a
-socket, starts a process or a thread, or touches another process.
+The filter is an allowlist: any other system call fails with "operation not permitted",
+which Python raises as an error that a student can read. No allowed call opens a file or
+a socket, starts a process or a thread, or touches another process.
 
-Written out here because the bindings to libseccomp on PyPI are untyped or no longer
-kept, and each needs a shared library that a laptop may lack. The program below is
-what they would load.
+The BPF program is built by hand because the libseccomp bindings on PyPI are untyped or
+unmaintained, and each needs a shared library that a laptop may lack. They would load an
+equivalent program.
 
 References
 ----------
@@ -43,18 +43,18 @@ PROT_EXEC = 4
 LOAD_WORD, JUMP_IF_EQUAL, JUMP_IF_NOT_LESS = 0x20, 0x15, 0x35
 JUMP_IF_ANY_BIT, RETURN = 0x45, 0x06
 
-# What a filter may answer (<linux/seccomp.h>).
+# Return values of a filter (<linux/seccomp.h>).
 ALLOW, REFUSE, KILL = 0x7FFF0000, 0x00050000 | 1, 0x80000000  # REFUSE: EPERM, 1
 
-# Where `struct seccomp_data` keeps what is asked.
+# Field offsets in `struct seccomp_data`.
 NUMBER_AT, MACHINE_AT, ARGUMENTS_AT = 0, 4, 16
 
 X32_BIT = 0x40000000
-"""Marks calls of the x32 face of an x86-64 kernel, which would go round the list."""
+"""Marks x32 ABI calls on an x86-64 kernel, which would bypass the allowlist."""
 
 
 class Machine(NamedTuple):
-    """A processor's mark in filters (<linux/audit.h>), and its column in `ALLOWED`."""
+    """An architecture's audit code (<linux/audit.h>), and its column in `ALLOWED`."""
 
     audit: int
     column: int
@@ -83,40 +83,40 @@ ALLOWED: dict[str, tuple[int, int]] = {
     "restart_syscall": (219, 128),
     "exit_group": (231, 94),
 }
-"""Calls on what the process has already, and on itself."""
+"""Allowed system calls: they act only on the process itself and its resources."""
 
 FUTEX_PRIVATE = 128  # <linux/futex.h>
 
 OWN_CLOCKS = 16
-"""Clocks from here on, read without a sign, are those of other processes."""
+"""Clock ids from here on, read as unsigned, refer to other processes."""
 
 
 class Guard(NamedTuple):
-    """A call that is allowed by one of its arguments."""
+    """A system call that is allowed or refused depending on one argument."""
 
     numbers: tuple[int, int]  # as in `ALLOWED`
-    argument: int  # which one is looked at, from 0
-    test: int  # a jump, and
-    value: int  # what it compares the argument with
-    allowed: bool  # where the jump is taken, or where it is not
+    argument: int  # index of the argument to test, from 0
+    test: int  # a BPF jump instruction
+    value: int  # the operand of the test
+    allowed: bool  # whether the call is allowed if the test is true
 
 
 GUARDED: dict[str, Guard] = {
-    # Memory, but none that can be executed.
+    # Memory mappings, but no executable ones.
     "mmap": Guard((9, 222), 2, JUMP_IF_ANY_BIT, PROT_EXEC, False),
     "mprotect": Guard((10, 226), 2, JUMP_IF_ANY_BIT, PROT_EXEC, False),
-    # Locks, but none that a node could ring at another one: both have mapped the same
-    # libraries, and a lock that is not private is known by its file.
+    # Private futexes only: nodes map the same libraries, and a shared futex is
+    # identified by its file, so nodes could use one to signal each other.
     "futex": Guard((202, 98), 1, JUMP_IF_ANY_BIT, FUTEX_PRIVATE, True),
-    # Clocks, but not that of another process, which tells how long that one worked.
+    # Clocks, except another process's, which would leak its CPU time.
     "clock_gettime": Guard((228, 113), 0, JUMP_IF_NOT_LESS, OWN_CLOCKS, False),
     "clock_getres": Guard((229, 114), 0, JUMP_IF_NOT_LESS, OWN_CLOCKS, False),
 }
-"""Calls that need a look at an argument. None is for chance: see `guards.Chance`."""
+"""Calls filtered by argument. None supplies randomness: see `guards.Chance`."""
 
 
 def why_not() -> str:
-    """Return why no filter can be put on here; an empty string if it can."""
+    """Return why seccomp is unavailable here, or an empty string if it works."""
     if platform.system() != "Linux":
         return f"the sandbox needs Linux, and this is {platform.system()}"
     if platform.machine() not in MACHINES:
@@ -127,18 +127,18 @@ def why_not() -> str:
 
 
 class Filter:
-    """The filter of this machine, made once and put on by each that is forked."""
+    """The seccomp filter for this machine, built once and installed by each child."""
 
     def __init__(self) -> None:
         self.program = filter_program(platform.machine())
         self._text = ctypes.create_string_buffer(self.program)
-        # struct sock_fprog: how many instructions, and where they are.
+        # struct sock_fprog: the number of instructions and their address.
         where = ctypes.addressof(self._text)
         self._head = struct.pack("HxxxxxxP", len(self.program) // 8, where)
         self._libc = ctypes.CDLL(None, use_errno=True)
 
     def put_on(self) -> None:
-        """Put the filter on this process, for good; OSError if the kernel refuses."""
+        """Install the filter irreversibly; raise OSError if the kernel refuses."""
         prctl = self._libc.prctl
         if prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0):
             raise OSError(ctypes.get_errno(), "no new privileges")
@@ -147,7 +147,7 @@ class Filter:
 
 
 def filter_program(machine: str) -> bytes:
-    """Return the filter as the kernel reads it: eight bytes an instruction."""
+    """Return the filter as a BPF program of eight-byte instructions."""
     audit, column = MACHINES[machine]
     allow, refuse = _instruction(RETURN, ALLOW), _instruction(RETURN, REFUSE)
     program = [
@@ -171,38 +171,39 @@ def filter_program(machine: str) -> bytes:
 
 
 def _instruction(code: int, value: int, yes: int = 0, no: int = 0) -> bytes:
-    """Return one instruction; `yes` and `no` are how many to leap over."""
+    """Return one BPF instruction; `yes` and `no` are its jump offsets."""
     return struct.pack("HBBI", code, yes, no, value)
 
 
-# How much a sandboxed process may use, and what it gives up before it runs.
+# Resource limits of a sandboxed process, and the privileges that it drops.
 
 MIB = 1 << 20
 
 NOBODY = 65_534
-"""The user and the group that own nothing."""
+"""The uid and gid of the unprivileged user ``nobody``."""
 
 PR_SET_PDEATHSIG = 1  # <sys/prctl.h>
 
 
 class Limits(msgspec.Struct, frozen=True):
-    """What one sandboxed process may use."""
+    """The resource limits of one sandboxed process."""
 
-    cpu_s: int = 4  # of its whole life: it is killed at it
-    memory_bytes: int = 64 * MIB  # beyond what it was born with; then allocation fails
-    # For one answer; far more than `cpu_s`: a busy machine must not change a grade.
+    cpu_s: int = 4  # over its lifetime; it is then killed
+    memory_bytes: int = 64 * MIB  # beyond its size at fork; then allocation fails
+    # Timeout per reply; far above `cpu_s`, so that load does not change a grade.
     reply_s: float = 30.0
-    reply_bytes: int = MIB  # of one answer
-    effects: int = 4096  # messages, timers and reports of one call, together
+    reply_bytes: int = MIB  # per reply
+    effects: int = 4096  # total messages, timers and events per call
 
 
 class Walls:
-    """What is taken from a zygote and from all it forks.
+    """The restrictions on a zygote and on the children that it forks.
 
-    Making them takes what can be taken once and is inherited: rights, open files,
-    core dumps. The rest is taken from each child, by `close_in`.
-    With `trust` only the numbers are limited: no protection against code that means
-    harm.
+    The constructor applies the inherited ones: it drops root and limits open files and
+    core dumps. `close_in` applies the rest in each child.
+
+    With `trust` only resource limits apply, which do not protect against malicious
+    code.
     """
 
     def __init__(self, trust: bool) -> None:
@@ -217,10 +218,10 @@ class Walls:
         limit("RLIMIT_NOFILE", 16)
 
     def close_in(self, cpu_s: int, memory_bytes: int) -> None:
-        """Take from this child all that its limits do not grant, for good.
+        """Apply this child's resource limits and the seccomp filter, irreversibly.
 
-        It ends with its zygote, and may ask nothing of the kernel that the filter of
-        system calls does not list.
+        The child is then killed when its zygote exits, and can make only the allowed
+        system calls.
         """
         limit("RLIMIT_CPU", cpu_s)
         if self._mapped_bytes:
@@ -233,7 +234,7 @@ class Walls:
 def die_with(parent: int) -> None:
     """Have the kernel kill this process when its parent ends.
 
-    To be called after a change of user, which would undo it.
+    Call it after any change of user, which would reset it.
     """
     if sys.platform == "linux":
         ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
@@ -246,11 +247,11 @@ ADDR_NO_RANDOMIZE, ASK = 0x0040000, 0xFFFFFFFF  # <sys/personality.h>
 
 @contextmanager
 def addresses_in_place() -> Iterator[None]:
-    """Have programs that are started meanwhile begin without random addresses.
+    """Disable address space randomization for programs started in this block.
 
-    What has no order of its own is ordered by address, such as a set of timers; the
-    same submission is to get the same grade. Containers refuse it: there a class whose
-    answers depend on such an order may get another grade the next time.
+    A set of objects such as timers is ordered by address, and the same submission
+    should get the same grade. Containers forbid the call: there, a class whose output
+    depends on such an order may get a different grade each time.
     """
     if sys.platform != "linux":
         yield
@@ -267,19 +268,19 @@ def addresses_in_place() -> Iterator[None]:
 
 
 def _become_nobody() -> None:
-    """Give up root, where we have it and may."""
+    """Drop root privileges, if the process has them and is permitted to."""
     if os.geteuid() != 0:
         return
-    with contextlib.suppress(PermissionError):  # root of a container without the right
+    with contextlib.suppress(PermissionError):  # container root without the capability
         os.setgroups([])
         os.setresgid(NOBODY, NOBODY, NOBODY)
         os.setresuid(NOBODY, NOBODY, NOBODY)
 
 
 def limit(name: str, most: int) -> None:
-    """Grant this process so much of something, or less where it has less.
+    """Set a resource limit, capped at the current hard limit.
 
-    Raises `ValueError` if the system takes no such limit, as macOS for ``RLIMIT_AS``.
+    Raises `ValueError` if the system rejects it, as macOS does for ``RLIMIT_AS``.
     """
     which = getattr(resource, name)
     _, hard = resource.getrlimit(which)
@@ -288,33 +289,33 @@ def limit(name: str, most: int) -> None:
 
 
 def _mapped_bytes() -> int:
-    """Return this process's address space; 0 where its limit would not be kept."""
+    """Return this process's address space size; 0 where its limit is not enforced."""
     if sys.platform != "linux":
         return 0
     with open("/proc/self/statm", "rb") as file:
         return int(file.read().split()[0]) * mmap.PAGESIZE
 
 
-# The account of a check: what student code may use of the grader's time, all in all.
+# Per-check accounting: the total grader resources that student code may use.
 #
-# One process has its own limits, but a check makes many, one after the other. When an
-# account is used up, every node fails at once, so the check ends, and says why.
+# Each process has its own limits, but a check forks many of them. Once an account is
+# exhausted, every node fails immediately, so the check ends and reports the reason.
 
 
 class Allowance(msgspec.Struct, frozen=True):
-    """What one check may use, over all its processes."""
+    """The resource budget of one check, over all its processes."""
 
-    # In waiting for answers and in heeding them: far more than an honest solution
-    # needs, because a busy machine must not change a grade.
+    # Time spent waiting for replies and processing them: far more than a correct
+    # solution needs, so that machine load does not change a grade.
     wall_s: float = 300.0
-    calls: int = 2_000_000  # of handlers, timers, verbs and functions
+    calls: int = 2_000_000  # of handlers, timers, methods and functions
     children: int = 20_000  # nodes, and processes for functions and answers
-    deaths: int = 20  # processes that ended before they were told to
-    answer_bytes: int = 256 << 20  # of all: what is sent in them stays in the journal
+    deaths: int = 20  # processes that exited unexpectedly
+    answer_bytes: int = 256 << 20  # in total, since the journal keeps the messages
 
 
 class Account:
-    """What is left of an `Allowance`, and a way to refuse what goes beyond."""
+    """A check's resource usage, enforced against an `Allowance`."""
 
     def __init__(self, allowance: Allowance) -> None:
         self.allowance = allowance
@@ -322,12 +323,12 @@ class Account:
         self.answer_bytes, self.closed = 0, ""
 
     def require_open(self) -> None:
-        """Refuse to go on if the account is used up, and say by what."""
+        """Raise `StudentError` with the reason if the account is exhausted."""
         if self.closed:
             raise StudentError(self.closed)
 
     def on_call(self) -> float:
-        """Count a call; return the moment it begins, for `on_answer`."""
+        """Count a call; return its start time, for `on_answer`."""
         self.require_open()
         self.calls += 1
         if self.calls > self.allowance.calls:
@@ -335,7 +336,7 @@ class Account:
         return time.monotonic()
 
     def on_answer(self, began_s: float) -> float:
-        """Count the time an answer took; return it, in seconds."""
+        """Charge the time that a reply took; return it in seconds."""
         took_s = time.monotonic() - began_s
         self.wall_s += took_s
         if self.wall_s > self.allowance.wall_s:
@@ -343,7 +344,7 @@ class Account:
         return took_s
 
     def on_bytes(self, count: int) -> None:
-        """Count the length of an answer."""
+        """Charge the size of a reply."""
         self.answer_bytes += count
         if self.answer_bytes > self.allowance.answer_bytes:
             most = self.allowance.answer_bytes >> 20
@@ -351,7 +352,7 @@ class Account:
 
     @contextmanager
     def heeding(self) -> Iterator[None]:
-        """Count the time of what is done with an answer: some are long to read."""
+        """Charge the time spent processing a reply, since decoding can be slow."""
         began_s = time.monotonic()
         try:
             yield
@@ -359,18 +360,18 @@ class Account:
             self.on_answer(began_s)
 
     def on_child(self) -> None:
-        """Count a node, or a process that is made for something else."""
+        """Count a new node, or a process forked for another purpose."""
         self.require_open()
         self.children += 1
         if self.children > self.allowance.children:
             self.close(f"more than {self.allowance.children:,} nodes")
 
     def on_death(self, why: str, is_grave: bool) -> None:
-        """Count a process that ended on its own; a grave end is enough."""
+        """Count an unexpected exit; a single fatal one closes the account."""
         self.deaths += 1
         if is_grave or self.deaths > self.allowance.deaths:
             self.close(why)
 
     def close(self, why: str) -> None:
-        """Let nothing more happen on this account."""
+        """Close the account, so that all further calls fail."""
         self.closed = self.closed or f"this check was ended: {why}"

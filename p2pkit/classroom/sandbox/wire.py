@@ -1,7 +1,7 @@
-"""Plain values and the lab's messages, as bytes that are safe to read.
+"""Serialization of plain values and lab messages that is safe for untrusted input.
 
-What comes back is made anew from exact built-in types and from classes the reader
-names: no subclass, no overridden comparison and no method of the writer's survives.
+A decoded value is rebuilt from exact built-in types and from classes that the reader
+lists: no subclass, overridden comparison or method of the sender survives.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ from msgspec.msgpack import Ext
 MAX_DEPTH = 24
 
 MAX_ENTRIES = 10_000
-"""Entries of a dictionary or a set: keys that collide cost their number squared."""
+"""Maximum entries of a dict or set: colliding keys take quadratic time."""
 
 MAX_INTEGER_BYTES = 512
-"""Room for any id, and far from what would keep the reader busy."""
+"""Maximum integer size: enough for any id, and still cheap to process."""
 
 
 class Code:
-    """Marks of what msgpack has no form for, or only one that loses the type."""
+    """Extension codes for types that msgpack cannot represent or would not preserve."""
 
     TUPLE = 1
     SET = 2
@@ -44,16 +44,16 @@ class NotPlain(TypeError):
 
 
 def dump(value: Any) -> bytes:
-    """Return the bytes of a plain value; `NotPlain` if it is none, or too deep.
+    """Serialize a plain value; raise `NotPlain` for any other, or if too deep.
 
-    Plain are None, bool, int, float, str, bytes, lists, tuples, sets, dictionaries, and
-    structs of msgspec; of subclasses of these, only the plain part is kept.
+    Plain values are None, bool, int, float, str, bytes, lists, tuples, sets, dicts and
+    msgspec structs; instances of subclasses are converted to the base type.
 
     Examples
     --------
     >>> load(dump({"ids": (1, 2**200), "seen": {b"x"}}))
     {'ids': (1, 1606938044258990275541962092341162602522202993782792835301376), \
-'seen': {b'x'}}
+    'seen': {b'x'}}
     """
     try:
         return _encode(_flat(value, MAX_DEPTH))
@@ -63,9 +63,9 @@ def dump(value: Any) -> bytes:
 
 
 def load(data: bytes, known: Iterable[type] = ()) -> Any:
-    """Return the value in `data`, whose structs must be of the classes `known`.
+    """Deserialize `data`, whose structs must be of the classes in `known`.
 
-    `NotPlain` if `dump` writes no such bytes, or they break one of its bounds.
+    Raises `NotPlain` if `dump` could not have written it, or it exceeds a limit.
     """
     classes = {one.__name__: one for one in known}
     try:
@@ -94,7 +94,7 @@ def _flat(value: Any, depth: int) -> Any:
 
 
 def clipped_name(kind: type) -> str:
-    """Return a class's name, as much of it as a sentence can bear."""
+    """Return a class's name, truncated for use in an error message."""
     return str(kind.__name__)[:60]
 
 
@@ -127,7 +127,7 @@ def _struct(value: Any, depth: int) -> Ext:
 
 
 _WRITERS: dict[type, Callable[[Any, int], Any]] = {
-    # bool is final, and an enum of numbers or words is what it is worth.
+    # bool cannot be subclassed; an int or str enum is converted to its base type.
     int: lambda value, _: _flat_int(int(value)),
     float: lambda value, _: float(value),
     str: lambda value, _: str(value),
@@ -186,14 +186,14 @@ def _made(classes: Mapping[str, type], name: Any = None, *fields: Any) -> Any:
     return msgspec.convert(dict(zip(names, fields, strict=True)), kind)
 
 
-# What crosses between the grader and a sandboxed process, and how it is framed.
+# Messages between the grader and a sandboxed process, and their framing.
 #
-# Requests go in as pickles: they are the grader's own, and whoever unpickles them may
-# do to itself what it likes. Answers come out as msgpack of the types below and of
-# nothing else, because whatever wrote them may mean harm.
+# Requests are pickles: they come from the trusted grader, and unpickling can affect
+# only the child. Replies are msgpack, restricted to the types below, because their
+# sender may be malicious.
 
 HEAD = struct.Struct("<I")
-"""Before each frame stands its length in bytes."""
+"""The length prefix of each frame, in bytes."""
 
 MAX_REQUEST_BYTES = 8 << 20
 RECEIVE_BYTES = 1 << 16
@@ -207,18 +207,18 @@ Peer = tuple[Host, Port]
 
 
 class Effect(msgspec.Struct, array_like=True, frozen=True):
-    """Something a node did during a call, in the order in which it did it."""
+    """A side effect of a node during a call; a reply lists them in order."""
 
 
 class Sent(Effect, frozen=True, tag=0):
-    """A message was sent; `data` is it, encoded."""
+    """The node sent a message; `data` is its encoding."""
 
     to: Peer
     data: Data
 
 
 class TimerSet(Effect, frozen=True, tag=1):
-    """A timer was set; the number is the node's own for it."""
+    """The node set a timer; `timer` is the node's own id for it."""
 
     timer: Number
     delay_s: float
@@ -231,13 +231,13 @@ class TimerCanceled(Effect, frozen=True, tag=2):
 
 
 class Emitted(Effect, frozen=True, tag=3):
-    """An event was reported; `data` is it, a struct as `dump` writes it."""
+    """The node emitted an event; `data` is the struct, serialized by `dump`."""
 
     data: Data
 
 
 class Opened(Effect, frozen=True, tag=4):
-    """A stream was asked for."""
+    """The node requested a stream connection."""
 
     to: Peer
 
@@ -249,28 +249,28 @@ class Shut(Effect, frozen=True, tag=5):
 
 
 class Raised(msgspec.Struct, array_like=True, frozen=True):
-    """An error came out of the student's code."""
+    """An exception raised by the student's code."""
 
-    kind: Name  # the name of its class, one of the kit's own
+    kind: Name  # the name of a p2pkit exception class
     text: Text
-    lines: Text = ""  # the student's own that led there, the latest last
+    lines: Text = ""  # the student's traceback lines, most recent last
 
 
 class Answer(msgspec.Struct, array_like=True, frozen=True):
-    """What a call came to."""
+    """The reply to a request: the effects and the result of the call."""
 
-    number: Number  # that of the request
+    number: Number  # echoes the request's number
     effects: list[Sent | TimerSet | TimerCanceled | Emitted | Opened | Shut] = []
     value: Data = b""  # what the call returned, as `dump` writes it
     raised: Raised | None = None
-    printed: Annotated[str, Meta(max_length=1 << 16)] = ""  # the beginning of it
-    printed_chars: Number = 0  # of all of it
-    # Clocks and generators it used that are not the context's.
+    printed: Annotated[str, Meta(max_length=1 << 16)] = ""  # truncated output
+    printed_chars: Number = 0  # total length of the output
+    # Clocks and random generators used outside the context.
     strange: Annotated[list[Name], Meta(max_length=16)] = []
 
 
 class CellReport(msgspec.Struct, array_like=True, frozen=True):
-    """What came of one cell when it was tried out: compiled, and later run."""
+    """The result of compiling, or later running, one cell in a trial."""
 
     cell: Number
     raised: Raised | None
@@ -284,15 +284,15 @@ decode_report = msgspec.msgpack.Decoder(CellReport).decode
 
 
 class Broken(Exception):
-    """The other end closed in the middle of something, or for good."""
+    """The other end closed the connection, possibly in the middle of a frame."""
 
 
 class TooLong(Exception):
-    """The other end sent more than it may."""
+    """The other end sent a frame that exceeds the size limit."""
 
 
 class Descriptor:
-    """A stream socket known by its number, which costs a child less than an object."""
+    """A stream socket as a raw descriptor, cheaper for a child than a socket object."""
 
     def __init__(self, number: int) -> None:
         self._number = number
@@ -308,7 +308,7 @@ class Descriptor:
 class Channel:
     """One end of a stream that carries frames of at most `max_bytes`.
 
-    A socket's time-out is that of one frame's parts.
+    A socket's timeout applies to each read, not to a whole frame.
     """
 
     def __init__(self, line: socket | Descriptor, max_bytes: int) -> None:
@@ -316,13 +316,13 @@ class Channel:
         self._buffer = b""
 
     def send(self, frame: bytes) -> None:
-        """Send one frame; OSError if nobody takes it until the time-out."""
+        """Send one frame; raise OSError if it is not accepted before the timeout."""
         self.line.sendall(HEAD.pack(len(frame)) + frame)
 
     def receive(self) -> bytes:
-        """Return the next frame; `Broken` or `TooLong` if there is none that counts.
+        """Return the next frame; raise `Broken` on EOF, or `TooLong` if oversized.
 
-        OSError if nothing comes until the time-out, or the other end was torn down.
+        Raises OSError on a timeout or if the connection is reset.
         """
         length = HEAD.unpack(self._take(HEAD.size))[0]
         if length > self.max_bytes:
@@ -332,7 +332,7 @@ class Channel:
 
     @property
     def has_more(self) -> bool:
-        """Whether bytes beyond the last frame have come with it."""
+        """Whether extra bytes were received after the last frame."""
         return bool(self._buffer)
 
     def _take(self, count: int) -> bytes:
@@ -352,7 +352,7 @@ class Channel:
 
 
 def clipped(text: Any, most: int = 4000) -> str:
-    r"""Return the beginning of a text, with what cannot be encoded replaced.
+    r"""Truncate a text, and replace characters that cannot be encoded.
 
     Examples
     --------

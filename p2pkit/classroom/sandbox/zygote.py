@@ -1,15 +1,15 @@
-"""The zygote: a process that has imported what student code may use, and forks it.
+"""The zygote: a process that preloads the allowed modules and forks the children.
 
-A new interpreter for every node would cost a tenth of a second and more; a fork costs a
-few milliseconds. The zygote has one thread, runs no student code, holds nothing but the
-submission's own cells. Each child gets one socket, a pair of limits and the filter, and
-only then runs a line of the student's.
+A new interpreter for every node would cost 100 ms or more; a fork costs a few
+milliseconds. The zygote has one thread, runs no student code, and holds only the
+submission's own cells. Each child gets one socket, its CPU and memory limits and the
+seccomp filter before it runs any student code.
 
-There are two of them. One knows the lab's checks, for children that make one inside;
-it is forked from the other one, which forgets them and then makes all the nodes.
+There are two zygotes. One keeps the lab's checks, for children that run a check inside;
+it is forked from the other, which unloads the checks and then forks all the nodes.
 
-An owner talks to each in frames of JSON on a socket; a new child's socket comes along
-with the order.
+The grader sends each of them JSON frames on a socket; a new child's socket is passed
+along with the order.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ import socket
 import struct
 import traceback
 from collections.abc import Sequence
-from time import monotonic  # the machine's, before children get another
+from time import monotonic  # the real clock, bound before it is patched
 from types import CodeType
 
 import msgspec
@@ -33,43 +33,43 @@ from p2pkit.classroom.sandbox.child import Birth, Cell, Nursery, compiled, live
 from p2pkit.classroom.sandbox.walls import Walls, die_with
 
 LAZY = ("_strptime", "encodings.ascii", "encodings.latin_1", "encodings.utf_16")
-"""What the standard library imports only when it is called."""
+"""Modules that the standard library imports lazily, on first use."""
 
 LAST_MOMENT_S = 0.05
-"""Time for a child whose socket has closed to be gone, with a status of its own."""
+"""Grace period for a child whose socket has closed to exit with its own status."""
 
 LOOK_S = 1.0
-"""Processor time of a child between two looks at whether a call of it ever ends."""
+"""CPU time between a child's checks for an endless call."""
 
 LAST_WORDS = b"\0\0\0\0"
-"""Come, in place of a length, before what went wrong in the zygote itself."""
+"""A marker, in place of a length prefix, that precedes the zygote's own traceback."""
 
 CONTROL = 3
-"""Where a zygote has its owner's socket, and a child its own."""
+"""The file descriptor of the control socket, in a zygote and in a child."""
 
 
 class Order(msgspec.Struct, kw_only=True):
-    """What a zygote is told to do."""
+    """A command from the grader to a zygote."""
 
-    do: str  # "load" cells, "know" an object, "fork" a child, "end" one and say how
-    cells: list[Cell] = []  # to load for all children, or for a trial to be tried
+    do: str  # "load" cells, "know" an object, "fork" a child, or "end" a child
+    cells: list[Cell] = []  # to load for all children, or to test in a trial
     only: list[int] = []  # numbers of the cells that this child runs
-    child: int = 0  # its number, chosen by the owner
-    known: bytes = b""  # pickle of an object that requests name by number, from 0
-    done: list[int] = []  # children that are not needed any more, to be ended first
+    child: int = 0  # its number, chosen by the grader
+    known: bytes = b""  # a pickled object that requests refer to by index, from 0
+    done: list[int] = []  # children that are no longer needed; they are killed first
     cpu_s: int = 1
     memory_bytes: int = 0
     is_trial: bool = False
 
 
 class Death(msgspec.Struct):
-    """How a child ended: with a status or by a signal, after how much work."""
+    """How a child exited: its status or signal, and the CPU time that it used."""
 
     child: int
     status: int
     signal: int
     cpu_s: float
-    was_ours: bool = False  # whether it had to be killed, and did not end by itself
+    was_ours: bool = False  # whether the zygote had to kill it
 
 
 encode_order = msgspec.json.Encoder().encode
@@ -78,7 +78,7 @@ decode_death = msgspec.json.Decoder(Death).decode
 
 
 class Zygote:
-    """Forks children, and reaps them."""
+    """The server that forks and reaps sandboxed children."""
 
     def __init__(
         self,
@@ -89,13 +89,13 @@ class Zygote:
     ) -> None:
         self.control = control
         line = wire.Descriptor(CONTROL)
-        self.channel = wire.Channel(line, wire.MAX_REQUEST_BYTES)  # a child's
+        self.channel = wire.Channel(line, wire.MAX_REQUEST_BYTES)  # for children
         self.nursery, self.walls = Nursery(knows_checks, closed), Walls(trust)
         self.cells: list[tuple[Cell, Sequence[CodeType]]] = []
         self.pids: dict[int, int] = {}  # by the child's number
 
     def run(self) -> None:
-        """Obey until the owner is gone."""
+        """Execute orders until the grader closes the control socket."""
         while True:
             head, handed, _, _ = socket.recv_fds(self.control, 4, 1)
             if not head:
@@ -106,11 +106,11 @@ class Zygote:
             getattr(self, f"_do_{order.do}")(order, handed)
 
     def _do_know(self, order: Order, _handed: Sequence[int]) -> None:
-        """Take an object that children will be told of by its number."""
+        """Store an object that later requests to children refer to by index."""
         self.nursery.known.append(pickle.loads(order.known))
 
     def _do_load(self, order: Order, _handed: Sequence[int]) -> None:
-        """Take the cells that every child will run; each was tried and compiles."""
+        """Compile the cells that children will run; a trial has shown that they do."""
         flags, self.cells = 0, []
         for cell in order.cells:
             code, flags = compiled(cell, flags)
@@ -119,7 +119,7 @@ class Zygote:
         gc.freeze()  # so that a child's collector does not touch, and copy, our pages
 
     def _do_fork(self, order: Order, handed: Sequence[int]) -> None:
-        """Fork a child that serves the socket that came along."""
+        """Fork a child that serves the socket passed with the order."""
         pid = os.fork()
         if pid == 0:
             self._be_child(order, handed[0])
@@ -127,7 +127,7 @@ class Zygote:
         self.pids[order.child] = pid
 
     def _do_end(self, order: Order, _handed: Sequence[int]) -> None:
-        """End a child and say how it ended; one about to end by itself may do so."""
+        """Terminate a child after a short grace period, and report how it exited."""
         until_s = monotonic() + LAST_MOMENT_S
         death = self._reap(order.child, os.WNOHANG)
         while death is None and monotonic() < until_s:
@@ -145,7 +145,7 @@ class Zygote:
         return self._reap(child, 0)
 
     def _reap(self, child: int, options: int) -> Death | None:
-        """Return how a child ended; None if it has not yet."""
+        """Return how a child exited, or None if it is still running."""
         if child not in self.pids:
             return Death(child, 0, 0, 0.0)
         gone, status, usage = os.wait4(self.pids[child], options)
@@ -165,7 +165,7 @@ class Zygote:
     def _be_child(self, order: Order, handed: int) -> None:
         """Turn the forked process into a child; does not return."""
         try:
-            # What it keeps: 0 to 2, which lead nowhere, and its socket in our place.
+            # It keeps descriptors 0 to 2 (/dev/null); its socket replaces ours.
             os.dup2(handed, CONTROL)
             os.close(handed)
             signal.setitimer(signal.ITIMER_PROF, LOOK_S, LOOK_S)  # for `guards.look`
@@ -182,12 +182,12 @@ class Zygote:
 def main(
     preload: Sequence[str], closed: Sequence[str], trust: bool, second: int, owner: int
 ) -> None:
-    """Be two zygotes until the owner is gone.
+    """Run both zygotes until the grader exits.
 
-    They import what is allowed of `preload`, the modules that the student's cells name;
-    exercises may take nothing from those in `closed`. `second` is the socket of the one
-    that knows the checks; the other one's is stdin. They end with the process `owner`,
-    which started them.
+    They import the allowed modules of `preload`, which the student's cells name;
+    exercises may not use those in `closed`. `second` is the socket of the zygote that
+    keeps the checks; the other uses stdin. Both exit with `owner`, the process that
+    started them.
     """
     die_with(owner)
     if second == CONTROL:
@@ -202,7 +202,7 @@ def main(
         os.dup2(second, CONTROL)
     os.close(second)
     for number in range(3):
-        os.dup2(null, number)  # an error until here is told to the owner
+        os.dup2(null, number)  # errors before this point reach the grader's stderr
     os.close(null)
     control = socket.socket(fileno=CONTROL)
     try:
