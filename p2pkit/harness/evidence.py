@@ -138,7 +138,7 @@ def read(path: Path) -> Case:
 
 
 def _own_lines(trial: Trial, case: Case) -> str:
-    """Return the functions of a protocol that run in a case; a > marks what ran."""
+    """Return the source of the protocol functions that ran; > marks executed lines."""
     files, ran = _own_files(trial.protocol), dict[CodeType, set[int]]()
 
     def on_line(frame: FrameType, event: str, _: Any) -> Any:

@@ -1,7 +1,7 @@
-"""Mock neighbors: one node, and a check that plays everybody it meets.
+"""Mock neighbors: one node under test, with a lab check acting as all its peers.
 
-Time stands still until the check moves it. What the node sends waits to be taken, so
-that a check can ask for the exact answer, and for silence otherwise.
+Time advances only when the check advances it. The node's outgoing messages are queued,
+so that a check can assert the exact reply, and that nothing else was sent.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ class Said(NamedTuple):
 
 
 class MockContext:
-    """What the node under examination is given instead of a network.
+    """The `Context` that the node under test gets instead of a network.
 
-    `seed` starts the node's own generator; what is sent must fit the wire of `codec`.
+    `seed` seeds the node's generator; sent messages must be encodable by `codec`.
     """
 
     def __init__(self, seed: int, codec: Any, node_id: int) -> None:
@@ -47,12 +47,12 @@ class MockContext:
         return self.now_s
 
     def send(self, to: Address, message: Any) -> None:
-        """Keep a message until the check takes it."""
+        """Queue a message for the check, after a round trip through the codec."""
         data = self.codec.encode(message)
         self.said.append(Said(self.now_s, to, self.codec.decode(data)))
 
     def after(self, delay_s: float, call: Callable[[], None]) -> NodeTimer:
-        """Call `call` when the check has moved time so far."""
+        """Schedule `call` after `delay_s` of mock time."""
         timer = NodeTimer(call, None)
         self._set += 1
         due_s = self.now_s + max(0.0, delay_s)
@@ -63,7 +63,7 @@ class MockContext:
         self.events.append(event)
 
     def ring_until(self, until_s: float, most: int) -> None:
-        """Move time, and let timers ring in their order, `most` of them."""
+        """Advance the clock to `until_s`, firing at most `most` timers in order."""
         for _ in range(most):
             if not self._alarms or self._alarms[0][0] > until_s:
                 break
@@ -86,7 +86,7 @@ class OneNode:
     seed : int
         Seeds the node's generator.
     subnet : int
-        Second number of the neighbors' addresses.
+        Second octet of the neighbors' addresses.
     node_id : int
         The node's id.
 
@@ -120,9 +120,9 @@ class OneNode:
         self.node.bootstrap(self.neighbors)
 
     def hear(self, sender: Address | int, message: Any) -> list[Said]:
-        """Give the node a message as it comes off the wire; return what it sends.
+        """Deliver a message to the node through the codec; return what it sends.
 
-        A sender that is a number is that neighbor, from 0.
+        An integer `sender` is the index of a neighbor, from 0.
         """
         who = self.neighbors[sender] if isinstance(sender, int) else sender
         self._tell(f"{self.name_of(who)} -> node: {shown(message)}")
@@ -139,12 +139,12 @@ class OneNode:
         return getattr(self.node, verb)(*args)
 
     def wait(self, seconds: float) -> list[Said]:
-        """Let time pass; return what the node sends meanwhile."""
+        """Advance the clock; return what the node sends meanwhile."""
         self.ctx.ring_until(self.ctx.now_s + seconds, self.MOST_RINGS)
         return self.take()
 
     def take(self) -> list[Said]:
-        """Return what the node has sent since the last time."""
+        """Return and clear the messages that the node has sent."""
         said, self.ctx.said = self.ctx.said, []
         for one in said:
             self._messages.append((one.at_s, ME, one.to, one.message))
@@ -154,7 +154,7 @@ class OneNode:
         return said
 
     def name_of(self, address: Address) -> str:
-        """Return what the check calls a neighbor."""
+        """Return the display name of an address."""
         if address in self.neighbors:
             return f"neighbor {self.neighbors.index(address)}"
         return "itself" if address == ME else f"stranger {address[0]}"
@@ -191,10 +191,7 @@ class OneNode:
 
 
 def listed(said: Iterable[Said], node: OneNode) -> str:
-    """Return what was sent, as a few words for a verdict.
-
-    A message that went to several is said once.
-    """
+    """Summarize the sent messages for a verdict, listing the first four."""
     kept: Sequence[Said] = list(said)
     if not kept:
         return "nothing was sent"

@@ -69,7 +69,7 @@ class Overview(Chart):
         self._shown_s = [0.0, *accumulate(min(one, self._idle_s) for one in gaps_s)]
 
     def x(self, at_s: float) -> float:
-        """Return the pixel of a time."""
+        """Return the x coordinate of a time, in pixels."""
         times_s, shown_s = self._times_s, self._shown_s
         at = min(max(1, bisect(times_s, at_s)), len(times_s) - 1)
         share = (at_s - times_s[at - 1]) / ((times_s[at] - times_s[at - 1]) or 1.0)
@@ -86,7 +86,7 @@ class Overview(Chart):
         return self._top + self._lane * max(len(self.lanes), 1)
 
     def shapes(self) -> tuple[list[Shape], int]:
-        """Return all that is painted, and how high it is."""
+        """Return all shapes of the diagram, and its height."""
         rest, height = super().shapes()
         below = [*self._faults(), *self._roles(), *self._halos()]
         return [*below, *rest, *self._events(), *self._violation(self._floor)], height
@@ -125,7 +125,7 @@ class Overview(Chart):
                 yield Words(x + 3, y + 10, f"{number}. {step.do}", 10, color="#6b4c12")
 
     def _roles(self) -> Iterator[Shape]:
-        """Color each lane by the attribute that best fits a role: a few words."""
+        """Color each lane by the most role-like attribute: one with few word values."""
         states = self.timeline.played.states
         values = defaultdict[str, Counter[str]](Counter)
         for state in states:

@@ -19,13 +19,13 @@ TITLES = {
 }
 
 MAX_OPEN = 200
-"""Maximum number of entries of the timeline that are not folded."""
+"""Maximum number of timeline entries that are shown expanded."""
 
 MAX_UNFOLDED = 40
-"""Maximum number of entries of a timeline that also shows its routine ones."""
+"""Timeline length above which routine entries are collapsed."""
 
 MAX_STEPS = 40
-"""Maximum number of lines of steps that are not folded."""
+"""Maximum number of step lines that are shown expanded."""
 
 MAX_COLUMNS = 5
 """Maximum number of nodes for which the timeline has a column each."""
@@ -58,7 +58,7 @@ def section(title: str, text: str, *, is_open: bool = True) -> str:
 
 
 def page_of(timeline: Timeline, more: Iterable[str]) -> str:
-    """Return the page of a run; `more` is HTML for its end."""
+    """Return the HTML page of a run, with the fragments in `more` appended."""
     played, overview = timeline.played, Overview(timeline)
     shapes, height = overview.shapes()
     svg = to_svg(shapes, WIDTH, height, overview.caption, live=True)

@@ -19,7 +19,7 @@ MAX_MESSAGES = 4_000
 MAX_FRAMES = 400
 
 Change = tuple[float, str, State]
-"""When which node entered which state."""
+"""A node's state change: time, node name and new state."""
 
 
 def mark_of(at_s: float, source: str, target: str, message: Any, data: bytes) -> Mark:
@@ -87,7 +87,7 @@ class Playback:
             )  # fmt: skip
 
     def playback(self) -> Self:
-        """Return itself, as a `Run` returns its recording."""
+        """Return self, for the same interface as `Run.playback`."""
         return self
 
     def frames(self, marks_hz: float = 0.0) -> _Feed:
@@ -131,7 +131,7 @@ class Playback:
 
 
 class _Feed:
-    """Frames, taken as from a cluster's feed."""
+    """Recorded frames, with the interface of a cluster's frame feed."""
 
     def __init__(self, film: list[Frame]) -> None:
         self._film, self._closed = film, threading.Event()

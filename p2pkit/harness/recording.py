@@ -1,4 +1,4 @@
-"""Records how the state of each node changes during a watched run in virtual time."""
+"""Recording of each node's state changes during a watched run in virtual time."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from p2pkit.harness.signals import Observer
 from p2pkit.harness.states import state_of, text_of
 
 MAX_CHARACTERS = 6_000_000
-"""Maximum amount of state, as text, that is compared in one run: a few seconds."""
+"""Maximum characters of state compared in one run, which takes a few seconds."""
 
 Value = str | list[str] | dict[str, str]
 """An attribute as text; a list or a dictionary item by item."""
 
 
 class State(NamedTuple):
-    """A node's state from some time on."""
+    """A snapshot of a node's state, valid from `at_s` until the next one."""
 
     at_s: float
     node: str
@@ -32,7 +32,7 @@ class State(NamedTuple):
 
 
 class Recording(Observer):
-    """Collects `states`, and the `failure` of the first node that crashes."""
+    """An observer that collects `states`, and the `failure` of the first crash."""
 
     def __init__(self, run: Run) -> None:
         super().__init__(run)
@@ -53,7 +53,7 @@ class Recording(Observer):
         self._cause = data
 
     def emitted(self, record: Record) -> None:
-        """Keep the values of a crash, while its exception is being handled."""
+        """Capture a crash's variables while its exception is being handled."""
         super().emitted(record)
         error = sys.exception()
         if isinstance(record.event, Crashed) and error and self.failure is None:
@@ -97,6 +97,6 @@ class Recording(Observer):
         if isinstance(value, Mapping):
             return {text_of(a, names): text_of(b, names) for a, b in value.items()}
         text = text_of(value, names)
-        if isinstance(value, (list, deque)) and text.startswith("["):  # no address
+        if isinstance(value, (list, deque)) and text.startswith("["):  # not an address
             return [text_of(one, names) for one in value]
         return text

@@ -18,10 +18,10 @@ MAX_BUFFERED_BYTES = 64 * 2**20
 """Maximum length of a line, and of the input that a process has not read."""
 
 FULL_BYTES = 2**15
-"""Size from which a read may have emptied a full pipe, whose pages can be half used."""
+"""Minimum read size that suggests a full pipe, whose pages may be only half used."""
 
 MAX_LOG_BYTES = 256 * 2**20
-"""Maximum size of a node's log; beyond it the log starts over."""
+"""Maximum size of a node's log; beyond it the log is truncated."""
 
 TAIL_BYTES, TAIL_LINES = 4096, 20
 """How much of a log an error message quotes."""
@@ -133,7 +133,7 @@ class Process:
         return self.program.poll()
 
     def close(self) -> None:
-        """End the program and all that it has started."""
+        """Terminate the program and all its child processes."""
         self._unregister(self._stdin)
         self._unregister(self._stdout)
         self.program.close()
@@ -143,7 +143,7 @@ class Process:
             self._selector.unregister(pipe)
 
     def bound_log(self) -> None:
-        """Start the log over if it exceeds `MAX_LOG_BYTES`."""
+        """Truncate the log if it exceeds `MAX_LOG_BYTES`."""
         if self.log.stat().st_size > MAX_LOG_BYTES:
             self.log.write_text(
                 f"[p2pkit dropped the first {MAX_LOG_BYTES >> 20} MiB]\n"

@@ -59,8 +59,8 @@ def _key(call: Call) -> Hashable:
 def _resolved(calls: Sequence[Call]) -> list[Call]:
     """Return a history without unknown outcomes that is linearizable if `calls` is.
 
-    An unknown change whose value was seen took effect before that. One whose value was
-    never seen is left out, with the later refusals of a ``cas`` that it could explain.
+    An unknown write whose value was read took effect before that. One whose value was
+    never read is dropped, with the later failed ``cas`` calls that it could explain.
     """
     unknown = {
         (one.args[0], one.args[-1]): one

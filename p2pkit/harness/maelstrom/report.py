@@ -36,7 +36,7 @@ def quantiles_ms(values_s: Sequence[float]) -> dict[str, float]:
 
 
 class Result(NamedTuple):
-    """What a test found.
+    """The result of a Maelstrom test.
 
     Parameters
     ----------

@@ -1,4 +1,4 @@
-"""One test: start the nodes, make requests under faults, recover, read, and judge."""
+"""One Maelstrom test: start nodes, run the workload under faults, recover, check."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def run_test(
                 claim, detail = error.args
                 verdicts = [Verdict(claim, 0, 1, detail, {"at_s": clients.now()})]
             entries = [x for x in list(cluster.journal.entries) if x.number >= first]
-        if not (own := judging.no_crash(cluster)):  # of our side of a node
+        if not (own := judging.no_crash(cluster)):  # a crash in our proxy for a node
             raise RuntimeError(own.detail)
         names, counters, ended_s = network.names, cluster.counters, clients.now()
         flights = tuple(_since(clients.began_s, one) for one in window.flights)
@@ -161,7 +161,7 @@ def _since(began_s: float, flight: Flight) -> Flight:
 def _checked(
     workload: Workload, calls: Sequence[Call], settled_s: float, is_quiet: bool
 ) -> list[Verdict]:
-    """Judge a history; final reads are not at fault while the harness has a backlog."""
+    """Check a history; failed final reads are inconclusive if the harness lagged."""
     verdicts = workload.check(calls, settled_s)
     if is_quiet or all(verdicts):
         return verdicts
@@ -179,14 +179,15 @@ def _checked(
 def _availability(
     calls: Sequence[Call], wanted: float | None, stalls_s: Sequence[float]
 ) -> list[Verdict]:
-    """Check the share of successes; a node may time out when the harness stalls."""
+    """Check the success rate, excusing timeouts near a stall of the harness."""
     if wanted is None:
         return []
     share = "all" if wanted == 1 else f"at least {100 * wanted:g}% of the"
     claim = f"{share} requests succeed"
     counts = Operations.of(calls)
     if not calls or counts.ok / len(calls) >= wanted:
-        cases = len(calls) if counts.ok == len(calls) else 1  # else the share is one
+        # Else the rate is one case
+        cases = len(calls) if counts.ok == len(calls) else 1
         return [Verdict(claim, cases, cases, f"{counts}.")]
     blamed = [
         one

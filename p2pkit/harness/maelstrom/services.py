@@ -27,12 +27,12 @@ LWW_REPLICAS = 5
 
 
 def _is_same(a: Any, b: Any) -> bool:
-    """Compare as JSON: in Python alone, 1 equals 1.0 and True."""
+    """Compare as JSON, since in Python 1 equals 1.0 and True."""
     return a is b or (a == b and canonical_json(a) == canonical_json(b))
 
 
 def _apply(request: Body, value: Any) -> tuple[Body, Any]:
-    """Return the reply to a request about a key with this value, and the new value."""
+    """Apply a request to a key's current value; return the reply and new value."""
     kind = request.get("type")
     if kind not in ("read", "write", "cas"):
         text = f"unknown type {brief(kind)}: use read, write or cas"
@@ -51,10 +51,10 @@ def _apply(request: Body, value: Any) -> tuple[Body, Any]:
 
 
 class SequentialStore:
-    """A store that may answer from any of its last `states` states.
+    """A sequentially consistent store that reads from its last `states` states.
 
-    It never goes back for one client, and makes each change in the newest state. With
-    one state it is linearizable.
+    Each client's reads are monotonic, and writes apply to the newest state. With one
+    state it is linearizable.
     """
 
     def __init__(self, rng: Rng, states: int) -> None:

@@ -11,10 +11,10 @@ from msgspec import UNSET, UnsetType
 from p2pkit.core import RemoteProtocolError
 
 MAX_CARRIED_BYTES = 4096
-"""Maximum length of a line that its datagram holds; a longer one travels beside it."""
+"""Maximum bytes of a line in its datagram; a longer line is passed by reference."""
 
 MAX_TYPES = 200
-"""Maximum number of message types that counters and pictures tell apart."""
+"""Maximum number of message types that counters and diagrams distinguish."""
 
 DEFINITE_CODES = frozenset({1, 10, 11, 12, 14, 20, 21, 22, 30})
 """Error codes that promise that the operation had no effect, and never will."""
@@ -38,13 +38,13 @@ encode = msgspec.json.Encoder().encode
 
 
 class _Head(bytes):
-    """The start of a line that may be too long for a datagram, with the whole."""
+    """The truncated bytes of an oversized line, with a reference to the full line."""
 
     line: Line | None
 
 
 class LineCodec:
-    """Carries lines in the simulator's datagrams, whatever their length."""
+    """A codec that carries lines of any length in the simulator's datagrams."""
 
     max_bytes = MAX_CARRIED_BYTES
 
@@ -52,7 +52,7 @@ class LineCodec:
         self._classes: dict[str, Any] = {}
 
     def typed(self, line: Line) -> Line:
-        """Return a line whose class is named after its type, as pictures show it."""
+        """Return the line as an instance of a class named after its message type."""
         name = line.body.get("type")
         if not isinstance(name, str) or not name.isprintable():
             return line
@@ -73,7 +73,7 @@ class LineCodec:
         return head
 
     def decode(self, data: bytes) -> Line:
-        """Return the line of a datagram; that of a long one only once."""
+        """Decode a datagram to its line; an oversized one can be decoded only once."""
         if not isinstance(data, _Head):
             return self.typed(parse(data))
         line, data.line = data.line, None  # recordings keep the datagram

@@ -1,4 +1,4 @@
-"""The workloads: what clients ask, the form of each reply, and what must hold."""
+"""Maelstrom's workloads: client requests, reply schemas and checkers."""
 
 from __future__ import annotations
 
@@ -30,18 +30,18 @@ FINAL_ATTEMPTS = 3
 """Maximum number of times that a client tries its final read."""
 
 POLL_PAUSE_S = 0.05
-"""Pause after a final poll that brought nothing."""
+"""Pause after a final poll that returned no messages."""
 
 MAX_POLLED_KEYS = 25
 """Maximum number of keys in one final request of kafka."""
 
 MAX_KEY_CALLS, MAX_KEY_UNKNOWN = 500, 12
-"""Calls, and changes with an unknown outcome, after which lin-kv takes a new key. They
-bound the search for a linearization."""
+"""Maximum calls, and writes with an unknown outcome, before lin-kv moves to a new key.
+They bound the search for a linearization."""
 
 
 class Request(NamedTuple):
-    """What a client asks, and how the reply becomes the result of a `Call`."""
+    """A client request, and how to turn its reply into the result of a `Call`."""
 
     verb: str
     fields: Body = {}  # noqa: RUF012  # never changed
@@ -61,22 +61,22 @@ class Workload:
     """The state that the clients of a run share; a subclass defines `operation`."""
 
     final: Callable[[], Script] | None = None
-    """What each client does after the recovery time, if there is such a phase."""
+    """The script that each client runs after the recovery time, if any."""
 
     def __init__(self, options: Options, rng: Rng) -> None:
         self.options, self.rng, self.numbers = options, rng, count()
         self.has_outages = not {"kill", "pause"}.isdisjoint(options.nemesis)
 
     def setup(self) -> Request | None:
-        """Return what each node is told after ``init``."""
+        """Return the request that each node gets after ``init``, if any."""
         return None
 
     def operation(self, client: str) -> Script:
-        """Make the next request of a client, and any that belong to it."""
+        """Generate the requests of a client's next operation."""
         raise NotImplementedError
 
     def check(self, calls: Sequence[Call], settled_s: float) -> list[Verdict]:
-        """Judge a history whose final phase began at `settled_s`."""
+        """Check a history whose final phase began at `settled_s`."""
         raise NotImplementedError
 
     def stable_latencies_s(self, calls: Sequence[Call]) -> list[float]:
@@ -85,7 +85,7 @@ class Workload:
 
 
 class Echo(Workload):
-    """Every reply repeats the payload of its request."""
+    """The echo workload: every reply must repeat the payload of its request."""
 
     def operation(self, client: str) -> Script:
         yield Request("echo", {"echo": f"Please echo {next(self.numbers)}"}, "echo")
@@ -100,7 +100,7 @@ class Echo(Workload):
 
 
 class UniqueIds(Workload):
-    """No id is generated twice."""
+    """The unique-ids workload: no id may be generated twice."""
 
     def operation(self, client: str) -> Script:
         yield Request("generate", {}, "id")
@@ -116,7 +116,7 @@ def _final_read(read: Request) -> Script:
 
 
 class GSet(Workload):
-    """A grow-only set."""
+    """The g-set workload: a grow-only set."""
 
     add, argument = "add", "element"
     # Go's empty slice is null.
@@ -153,7 +153,7 @@ TOPOLOGIES: dict[str, Callable[[int], Sequence[tuple[int, int]]]] = {
 
 
 class Broadcast(GSet):
-    """A grow-only set whose nodes are offered neighbors."""
+    """The broadcast workload: a grow-only set, with a suggested topology."""
 
     add, argument = "broadcast", "message"
     read = GSet.read._replace(field="messages")
@@ -226,7 +226,7 @@ class LinKv(Workload):
 
 
 class Keys:
-    """A pool of keys, some far busier than others; a new key replaces a full one."""
+    """A pool of keys with skewed popularity; a new key replaces an exhausted one."""
 
     def __init__(self, options: Options, rng: Rng) -> None:
         self._rng, self._max_writes = rng, options.max_writes_per_key
@@ -309,7 +309,7 @@ class Kafka(Workload):
         Gives up if no log has advanced for as long as the recovery time.
         """
         offsets, size = dict.fromkeys(self._ends, 0), MAX_POLLED_KEYS
-        stalled: list[Call] = []  # the polls since the last one that brought something
+        stalled: list[Call] = []  # polls since the last one that returned messages
         while True:
             some = {key: offsets.pop(key) for key in list(offsets)[:size]}
             call = yield _poll(some)._replace(pause_s=POLL_PAUSE_S * bool(stalled))
