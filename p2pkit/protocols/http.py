@@ -1,7 +1,7 @@
-"""HTTP, for the protocols whose wire it is: trackers, projects, file transfers.
+"""A minimal HTTP/1.1 for trackers, BOINC projects and file transfers.
 
-Source: RFC 9110 and RFC 9112. Simplified: a message is held whole, and its body is as
-long as its Content-Length says. ``services/web.py`` serves bodies of any size.
+Source: RFC 9110 and RFC 9112. Simplified: a message is buffered whole, and its body is
+delimited by Content-Length. ``services/web.py`` serves bodies of any size.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _PHRASES = {status.value: status.phrase for status in HTTPStatus}
 
 
 class Request(Message, frozen=True):
-    """What a client asks.
+    """An HTTP request.
 
     Examples
     --------
@@ -52,7 +52,7 @@ class Request(Message, frozen=True):
 
 
 class Response(Message, frozen=True):
-    """What a server answers; Content-Length is added when it is sent."""
+    """An HTTP response; Content-Length is added when it is sent."""
 
     status: int
     body: bytes = b""
@@ -67,7 +67,7 @@ def _value(headers: Headers, name: str) -> str:
 
 
 class HttpCodec:
-    """Requests and responses of at most `max_bytes`, head and body together."""
+    """The codec for requests and responses of at most `max_bytes` in total."""
 
     def __init__(self, max_bytes: int = 1 << 16) -> None:
         self.max_bytes = max_bytes
@@ -99,21 +99,21 @@ class HttpCodec:
 
 
 class HttpFraming:
-    """A head that ends in an empty line, and as much more as it announces."""
+    """HTTP framing: headers up to an empty line, then Content-Length bytes."""
 
     def __init__(self, max_bytes: int = 1 << 16) -> None:
         self.max_bytes = max_bytes
 
     def start(self) -> Self:
-        """Return this framing: every stream is cut alike."""
+        """Return this framing, which keeps no per-stream state."""
         return self
 
     def wrap(self, payload: bytes) -> bytes:
-        """Return the payload: it says itself where it ends."""
+        """Return the payload unchanged, since HTTP messages are self-delimiting."""
         return payload
 
     def split(self, buffer: bytearray) -> list[bytes]:
-        """Take the complete messages off the front of `buffer`."""
+        """Remove and return the complete messages at the front of `buffer`."""
         found: list[bytes] = []
         while (head := buffer.find(b"\r\n\r\n", 0, MAX_HEAD_BYTES)) >= 0:
             length = _LENGTH.search(buffer[:head])
@@ -132,9 +132,9 @@ class HttpFraming:
 
 
 def read_range(text: str, size: int) -> tuple[int, int] | None:
-    """Return where the wanted bytes begin and end; None if there are no such bytes.
+    """Parse a Range header into ``(start, end)``; None if it is unsatisfiable.
 
-    What cannot be understood asks for all of them, as HTTP has it.
+    A malformed header selects the whole body, as HTTP specifies.
 
     Examples
     --------

@@ -1,12 +1,13 @@
-"""Jump consistent hashing: five lines, no memory, a nearly perfect balance.
+"""Jump consistent hashing: five lines, no memory, nearly perfect balance.
 
-What it shows: think of the nodes as coming one by one. When the nth comes, each key
-jumps to it with probability 1/n. Instead of throwing a die at every arrival, throw one
-that says when the next jump is: so log(n) steps find where a key is in the end. The
-limit: nodes are numbers, and only the last can leave without others paying for it.
+What it shows: add the nodes one at a time; when the nth is added, each key jumps to it
+with probability 1/n. Instead of drawing a random number for every node, draw the index
+of the next jump directly, so log(n) steps find a key's final bucket. The limitation:
+buckets are numbered, and only the last can be removed without moving other keys.
+
 Source: J. Lamping and E. Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm",
 2014, figure 1.
-Read next: ``maglev.py``, which trades memory for one step.
+Read next: ``maglev.py``, which uses memory to find a key in one step.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from p2pkit.core import LocalProtocolError
 from p2pkit.protocols.hashing.placement import HASHES, Key, Placement, hash_of
 
 MULTIPLIER = 2862933555777941757
-"""Of the linear congruential generator that the paper draws its numbers from."""
+"""The multiplier of the paper's linear congruential generator."""
 
 
 def jump(key: int, buckets: int) -> int:
@@ -33,11 +34,11 @@ def jump(key: int, buckets: int) -> int:
     Raises
     ------
     LocalProtocolError
-        If there is no bucket.
+        If `buckets` is less than 1.
 
     Examples
     --------
-    The vectors that implementations agree on.
+    The standard test vectors.
 
     >>> jump(42, 57), jump(0xDEAD10CC, 666), jump(256, 1024)
     (43, 361, 520)
@@ -49,25 +50,24 @@ def jump(key: int, buckets: int) -> int:
     while next_at < buckets:
         at = next_at
         key = (key * MULTIPLIER + 1) % HASHES
-        # Rounded as in the paper, where the quotient is a double of its own.
+        # Rounded as in the paper, which computes the quotient as a double first.
         next_at = int((at + 1) * ((1 << 31) / ((key >> 33) + 1)))
     return at
 
 
 class Jump(Placement):
-    """Keys by where they have jumped to when the last node came; order matters."""
+    """Placement by jump consistent hash; the order of the nodes matters."""
 
     def owner(self, key: Key) -> str:
-        """Return the node that a key has jumped to."""
+        """Return the node of the key's final bucket."""
         return self.nodes[jump(hash_of(key), len(self.nodes))]
 
     def remove(self, node: str) -> Self:
-        """Return a placement in which the last node stands in for one that leaves.
+        """Return a placement in which the last node takes the removed node's bucket.
 
-        Buckets have no names, only numbers, and the last is the only one that can go.
-        So the keys of two nodes move, not of one: those of `node` to the last, and
-        those of the last to all nodes.
+        Only the last bucket can be removed, so the keys of two nodes move: those of
+        `node` to the last node, and those of the last node to all others.
         """
-        self.without(node)  # says so if it is not there
+        self.without(node)  # raises if the node is unknown
         *rest, last = self.nodes
         return self.with_nodes(last if one == node else one for one in rest)

@@ -1,12 +1,13 @@
-"""Maglev hashing: nodes take turns at filling a table, each by its own order.
+"""Maglev hashing: nodes take turns filling a lookup table from preference lists.
 
-What it shows: nodes that choose in turn end up with equal numbers of places, to within
-one, and a key is found in one step. A table entry whose owner remains mostly goes to
-the same node as before, so little more moves than has to; but a little more does, which
-the ring and rendezvous never do.
+What it shows: taking turns gives every node the same number of entries, to within one,
+and a key is found in one step. When the nodes change, most entries keep their owner, so
+disruption is only slightly above the minimum, which the ring and rendezvous hashing
+achieve exactly.
+
 Source: D. Eisenbud et al., "Maglev: A Fast and Reliable Software Network Load
 Balancer", NSDI 2016, section 3.4.
-Read next: ``placement.py``, which puts all five side by side.
+Read next: ``placement.py``, which compares all five schemes.
 """
 
 from __future__ import annotations
@@ -18,11 +19,11 @@ from p2pkit.core import LocalProtocolError
 from p2pkit.protocols.hashing.placement import Key, Placement, hash_of
 
 PLACES = 65_537
-"""Places of a small table (section 5.3); a prime, so that every step visits all."""
+"""The paper's small table size (section 5.3); prime, so any skip visits all entries."""
 
 
 class Maglev(Placement):
-    """Keys by the place of a table that they fall on; order does not matter.
+    """Placement by Maglev's lookup table; the order of the nodes does not matter.
 
     Parameters
     ----------
@@ -48,16 +49,16 @@ class Maglev(Placement):
         self.table = _fill(sorted(self.nodes), places)
 
     def owner(self, key: Key) -> str:
-        """Return the node that took the place of the key."""
+        """Return the node in the key's table entry."""
         return self.table[hash_of(key) % self.places]
 
     def with_nodes(self, nodes: Iterable[str]) -> Self:
-        """Return the same over other nodes."""
+        """Return a placement with the same table size over other nodes."""
         return type(self)(nodes, self.places)
 
 
 def _fill(nodes: list[str], places: int) -> list[str]:
-    """Let nodes choose in turn until every place is taken."""
+    """Populate the table: the nodes take turns claiming their next free entry."""
     table = [""] * places
     wishes = [(node, _order(node, places)) for node in nodes]
     left = places
@@ -70,7 +71,7 @@ def _fill(nodes: list[str], places: int) -> list[str]:
 
 
 def _order(node: str, places: int) -> Iterator[int]:
-    """Yield every place once, in the order in which a node would have them."""
+    """Yield a node's preference list: a permutation of the table's indexes."""
     place = hash_of(f"offset/{node}") % places
     skip = hash_of(f"skip/{node}") % (places - 1) + 1
     for _ in range(places):

@@ -1,11 +1,12 @@
-"""Modulo hashing: the remainder names the node; the naive way.
+"""Modulo hashing: the naive scheme, in which ``hash(key) mod n`` selects the node.
 
-What it shows: a perfect balance that no change survives. With one node more, a key
-stays only if both remainders agree: when n nodes become n + 1, all but 1/(n + 1) of
-the keys move, where 1/(n + 1) of them would have had to.
+What it shows: perfect balance, but nearly every key moves on any change. A key stays
+only if both remainders agree: when n nodes become n + 1, all but 1/(n + 1) of the keys
+move, although moving 1/(n + 1) of them would suffice.
+
 Source: D. Karger et al., "Consistent Hashing and Random Trees", STOC 1997, section 1,
-which begins with what is wrong with it.
-Read next: ``ring.py``, its better twin.
+which starts from this flaw.
+Read next: ``ring.py``, which fixes it.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from p2pkit.protocols.hashing.placement import Key, Placement, hash_of
 
 
 class Modulo(Placement):
-    """Keys by remainder; the order of the nodes matters.
+    """Placement by hash modulo the number of nodes; their order matters.
 
     Examples
     --------
@@ -23,5 +24,5 @@ class Modulo(Placement):
     """
 
     def owner(self, key: Key) -> str:
-        """Return the node whose number is the remainder of the key's hash."""
+        """Return the node at index ``hash(key) mod n``."""
         return self.nodes[hash_of(key) % len(self.nodes)]

@@ -20,32 +20,32 @@ import msgspec
 from p2pkit.core import LocalProtocolError, brief
 
 Key = int | bytes | str
-"""What is placed: a name, which is hashed, or a number that is a hash already."""
+"""A key: text or bytes, which are hashed, or an integer that is already a hash."""
 
 HASH_BITS = 64
 
 HASHES = 1 << HASH_BITS
-"""How many hashes there are; positions on a ring are numbers below it."""
+"""The size of the hash space; ring positions are below it."""
 
 GOLDEN = 0x9E3779B97F4A7C15
 """The golden ratio as a fraction of 2**64: multiples of it spread evenly [1]_."""
 
 
 class Placement(ABC):
-    """Some nodes, and for every key the one that holds it.
+    """An assignment of every key to one of a set of nodes.
 
-    A placement never changes: `add` and `remove` return another one, so that the two
-    can be compared.
+    A placement is immutable: `add` and `remove` return a new one, so that the two can
+    be compared.
 
     Parameters
     ----------
     nodes : iterable of str
-        Their names, each once, at least one. Where order matters, the subclass says.
+        At least one unique name. Each subclass says whether their order matters.
 
     Raises
     ------
     LocalProtocolError
-        If there is no node, or one is named twice.
+        If there is no node, or a name occurs twice.
     """
 
     def __init__(self, nodes: Iterable[str]) -> None:
@@ -68,7 +68,7 @@ class Placement(ABC):
         Raises
         ------
         LocalProtocolError
-            If it is there already.
+            If the node is already present.
         """
         return self.with_nodes((*self.nodes, node))
 
@@ -78,7 +78,7 @@ class Placement(ABC):
         Raises
         ------
         LocalProtocolError
-            If it is not there, or is the only one.
+            If the node is unknown or is the only one.
         """
         return self.with_nodes(self.without(node))
 
@@ -118,9 +118,9 @@ def hash_of(key: Key) -> int:
 
 
 def mix(number: int) -> int:
-    """Return a number in ``[0, 2**64)`` that looks unrelated, always the same one.
+    """Scramble a 64-bit integer with the SplitMix64 finalizer.
 
-    Two different numbers never become the same [2]_.
+    The function is a bijection on ``[0, 2**64)`` [2]_.
     """
     number = ((number ^ (number >> 30)) * 0xBF58476D1CE4E5B9) % HASHES
     number = ((number ^ (number >> 27)) * 0x94D049BB133111EB) % HASHES
@@ -128,7 +128,7 @@ def mix(number: int) -> int:
 
 
 def some_keys(count: int, seed: int | str) -> list[int]:
-    """Return `count` different keys that look random, the same for the same seed.
+    """Return `count` distinct pseudorandom keys, determined by `seed`.
 
     References
     ----------
@@ -140,17 +140,17 @@ def some_keys(count: int, seed: int | str) -> list[int]:
     return [mix((start + i * GOLDEN) % HASHES) for i in range(count)]
 
 
-# Measures: how even the shares are, and what moves when the nodes change.
+# Metrics: load balance, and how many keys move when the nodes change.
 #
-# What it shows: the two numbers by which ways of placing keys are judged. A good one
-# gives each of n nodes about 1/n of the keys, and when a node comes or goes moves only
-# what has to move: nothing between two nodes that stay.
+# What it shows: the two measures of a placement scheme. A good one gives each of n
+# nodes about 1/n of the keys, and moves as few keys as possible when a node joins or
+# leaves: none between two nodes that remain.
 # Source: D. Karger et al., "Consistent Hashing and Random Trees", STOC 1997, section 4:
 # balance and monotonicity.
 
 
 class Balance(msgspec.Struct, frozen=True):
-    """How evenly nodes share; 1 is the mean share.
+    """Load balance statistics, normalized so that the mean share is 1.
 
     Attributes
     ----------
@@ -159,7 +159,7 @@ class Balance(msgspec.Struct, frozen=True):
     least, most : float
         The smallest and the largest share.
     p1, p99 : float
-        1 in 100 nodes has less than `p1`, and 1 in 100 more than `p99`.
+        The 1st and 99th percentiles of the shares.
     """
 
     std: float
@@ -170,10 +170,10 @@ class Balance(msgspec.Struct, frozen=True):
 
 
 class Disruption(msgspec.Struct, frozen=True):
-    """What a change of nodes did to the keys, as shares of all keys, 0 to 1."""
+    """The fractions of all keys, 0 to 1, that a change of nodes moved."""
 
-    moved: float  # have another owner than before
-    # Moved although both their owners were there before and after: for nothing
+    moved: float  # keys whose owner changed
+    # Keys moved needlessly: between two nodes that are in both placements
     shuffled: float
 
 
@@ -189,7 +189,7 @@ def balance(shares: Mapping[str, float]) -> Balance:
     Raises
     ------
     LocalProtocolError
-        If they are all 0: nothing was shared.
+        If all shares are 0.
 
     Examples
     --------

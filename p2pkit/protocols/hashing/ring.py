@@ -1,13 +1,13 @@
 """Consistent hashing: nodes and keys on one ring, each key at the next node.
 
 What it shows: a new node takes keys only from its neighbors on the ring, so no key
-moves between two nodes that stay. With one point a node the shares are very uneven;
-with `points` virtual nodes each, a node's share strays from the mean by about
+moves between two nodes that stay. With one point per node the shares are very uneven;
+with `points` virtual nodes each, a node's share deviates from the mean by about
 1/sqrt(points).
 Source: D. Karger et al., "Consistent Hashing and Random Trees", STOC 1997, section 4;
 virtual nodes as in I. Stoica et al., "Chord", SIGCOMM 2001, section 6.1.
 Read next: ``rendezvous.py``, which needs no ring; ``protocols/chord``, where no node
-knows the whole of it.
+knows the whole ring.
 """
 
 from __future__ import annotations
@@ -21,15 +21,15 @@ from p2pkit.protocols.hashing.placement import HASHES, Key, Placement, hash_of
 
 
 class Ring(Placement):
-    """Keys by the first point at or after them, clockwise.
+    """Consistent hashing: a key belongs to the next point clockwise on a ring.
 
     Parameters
     ----------
     nodes : iterable of str
         Names; their order does not matter.
     points : int
-        Virtual nodes of each node, at least 1. Memory and building grow with it, the
-        time to find an owner with its logarithm.
+        Virtual nodes of each node, at least 1. Memory and build time grow linearly, the
+        lookup time logarithmically.
 
     Examples
     --------
@@ -44,7 +44,7 @@ class Ring(Placement):
             reason = f"a node has at least 1 point on the ring, not {points}"
             raise LocalProtocolError(reason)
         self.points = points
-        # Two points at one place are ordered by name, so all agree who is first.
+        # Colliding points are ordered by name, so that all nodes agree.
         self.circle = sorted(
             (hash_of(f"{node}/{number}"), node)
             for node in self.nodes
@@ -58,10 +58,10 @@ class Ring(Placement):
         return self.circle[at % len(self.circle)][1]
 
     def owners(self, key: Key, count: int) -> list[str]:
-        """Return the first `count` different nodes from the key on, or all.
+        """Return up to `count` distinct nodes, clockwise from the key.
 
-        The later ones hold the replicas: when the first goes, the second is the owner
-        already. Points of a node that was met before are passed over.
+        The later ones hold the replicas, so the second becomes the owner when the first
+        leaves. Further points of a node already listed are skipped.
         """
         at = bisect_left(self._positions, hash_of(key))
         found: dict[str, None] = {}
@@ -76,9 +76,9 @@ class Ring(Placement):
         return type(self)(nodes, self.points)
 
     def shares(self) -> dict[str, float]:
-        """Return which share of all keys each node holds, exactly; they add up to 1."""
+        """Return each node's exact fraction of the key space; they add up to 1."""
         arcs = dict.fromkeys(self.nodes, 0)
-        before = self._positions[-1] - HASHES  # the last point, seen across zero
+        before = self._positions[-1] - HASHES  # the last point, wrapped around
         for position, node in self.circle:
             arcs[node] += position - before
             before = position

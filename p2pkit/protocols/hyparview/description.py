@@ -30,7 +30,7 @@ def views(node: HyParView) -> Iterator[PanelTable]:
 
 
 SMALL_VIEWS = {"active": 4, "passive": 8}
-"""Settings with which single edges can be told apart in a picture."""
+"""View sizes small enough that individual edges are visible in the live view."""
 
 DESCRIPTIONS = {
     HyParView: Description(

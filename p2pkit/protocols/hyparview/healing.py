@@ -5,7 +5,8 @@ contacts the other. Two signs reveal a split: neighbors that were lost silently,
 partition; and passive peers whose shuffles never arrive, while those of the same few
 peers keep arriving. We send one of them a high-priority request. The nodes that it
 displaces seek new neighbors, so more links come to cross the split.
-Source: the HyParView paper has neither; serf calls the lost, see ``swim/healing.py``.
+Source: the HyParView paper has neither; serf retries lost members, see
+``swim/healing.py``.
 Read next: ``node.py``.
 """
 
@@ -21,27 +22,27 @@ if TYPE_CHECKING:
 
 
 def patience(others: int) -> int:
-    """Return in how many rounds the shuffles of so many nodes surely all come by.
+    """Return how many rounds to wait for shuffles from all of `others` nodes.
 
-    Where all are neighbors nearly every walk does. Elsewhere some start far away.
+    In a clique nearly every walk passes us; otherwise some start far away.
     """
     return max(4, others * (others - 2))
 
 
 class Healing:
-    """Whom one node takes to be in another part of the overlay, and calls."""
+    """Detects peers in another component of the overlay, and reconnects to them."""
 
     def __init__(self, node: HyParView) -> None:
         self.node, self.config, self.views = node, node.config, node.views
-        self.lost: dict[Address, float] = {}  # and when, the longest ago first
-        # In which round the shuffle of each came by last, the longest ago first
+        self.lost: dict[Address, float] = {}  # time of loss, oldest first
+        # The round in which each origin's shuffle last arrived, oldest first
         self.heard: dict[Address, int] = {}
         self.round = 0
-        # In a large overlay at least so many are a walk away, even if it is a ring.
+        # In a large overlay, even a ring, a walk can reach at least this many nodes.
         self.most_heard = 2 * (self.config.active_walk + 1)
 
     def note(self, peer: Address) -> None:
-        """Remember a neighbor whose link broke; the longest lost makes room."""
+        """Record a neighbor whose link broke, evicting the oldest record if full."""
         if peer in self.views.active:
             self.lost.pop(peer, None)
             self.lost[peer] = self.node.ctx.now()
@@ -49,14 +50,14 @@ class Healing:
                 del self.lost[next(iter(self.lost))]
 
     def hear(self, origin: Address) -> None:
-        """Remember whose shuffle came by: links lead from there to us."""
+        """Record the origin of a shuffle, which proves a path from it to us."""
         self.heard.pop(origin, None)
         self.heard[origin] = self.round
         if len(self.heard) > self.most_heard:
             del self.heard[next(iter(self.heard))]
 
     def call(self) -> None:
-        """Ask one peer of another part to be a neighbor; once a round."""
+        """Send a neighbor request to one lost or cut-off peer; called each round."""
         self.round += 1
         oldest_s = self.node.ctx.now() - self.config.forget_s
         for peer, since_s in list(self.lost.items()):
@@ -70,8 +71,8 @@ class Healing:
             repair.ask(self.views.choose(apart), Neighbor(urgent=True))
 
     def ashore(self) -> list[Address]:
-        """Return the spare peers beyond our island; none if we are not on one."""
-        if self.config.active < 2:  # pairs are all that there can be
+        """Return the passive peers outside our component, if it is small."""
+        if self.config.active < 2:  # components can only be pairs
             return []
         for others in range(self.most_heard):
             since = self.round - patience(others)

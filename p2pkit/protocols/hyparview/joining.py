@@ -4,9 +4,9 @@ What it shows: the contact accepts the new node at once, and starts a random wal
 through each of its neighbors. So the new node gets links all over the overlay, and a
 well-known contact does not end up linked to every node.
 Source: J. Leitao, J. Pereira, L. Rodrigues, "HyParView", DSN 2007, section 4.2.
-Differs: a join is answered, so that the newcomer knows; contacts not needed become
-spare peers; a join waits a random moment, for many nodes that join through one contact
-in the same instant would push each other out again.
+Differences: a join is acknowledged; unused contacts go into the
+passive view; a join has random jitter, because many nodes that join through one contact
+at the same instant would evict each other.
 Read next: ``repair.py``.
 """
 
@@ -36,33 +36,33 @@ if TYPE_CHECKING:
 
 
 class Joining:
-    """How one node gets in, and helps others in."""
+    """The join protocol of one node, as a newcomer and as a contact."""
 
     def __init__(self, node: HyParView) -> None:
         self.node, self.ctx, self.config = node, node.ctx, node.config
         self.views = node.views
-        self.contacts: list[Address] = []  # known beforehand: where to come back to
+        self.contacts: list[Address] = []  # bootstrap contacts, kept for rejoining
         self.operation: Operation[int] | None = None
         self.taken = 0  # joins since our last shuffle
         self._left: list[Address] = []
-        self._asked: Address | None = None  # the contact whose answer we wait for
+        self._asked: Address | None = None  # the contact whose reply is pending
         self._timer: Timer | None = None
 
     def start(self, contacts: Sequence[Address], operation: Operation[int]) -> None:
-        """Ask one contact after the other until one takes us in."""
+        """Try the contacts one at a time until one accepts us."""
         self.contacts = [one for one in contacts if one != self.ctx.me.address]
         self.operation = operation
         self.again()
 
     def again(self) -> None:
-        """Begin once more with all contacts, after a random moment."""
+        """Restart the join with all contacts, after a random delay."""
         self._left = list(self.contacts)
         self.stop()
         delay_s = self.config.join_jitter_s * self.ctx.rng.random()
         self._timer = self.ctx.after(delay_s, self.next)
 
     def next(self) -> None:
-        """Ask the next contact; without one, we begin alone or have failed."""
+        """Try the next contact; if none is left, start alone or fail the join."""
         if self._left and not self.views.active:
             self._asked = self._left.pop(0)
             self.node.repair.ask(self._asked, Join())
@@ -75,13 +75,13 @@ class Joining:
             operation.fail(PeerUnreachable(reason))
 
     def on_settled(self, peer: Address) -> None:
-        """Go on when the contact has answered or failed, whatever it was asked."""
+        """Continue the join once the contact has replied to a request or failed."""
         if peer == self._asked:
             self._asked = None
             self.next()
 
     def ended(self) -> None:
-        """Say that we are in; contacts we did not need become spare peers."""
+        """Complete the join, and add the unused contacts to the passive view."""
         for contact in self.contacts:
             self.views.keep(contact)
         if self.operation is not None:
@@ -97,7 +97,7 @@ class Joining:
         return {Join: self.on_join, ForwardJoin: self.on_forward_join}
 
     def on_join(self, newcomer: Address, _: Join) -> None:
-        """Take a newcomer in, and send it on a walk through each other neighbor."""
+        """Accept a new node, and send a `ForwardJoin` to every other neighbor."""
         self._count()
         self.views.admit(newcomer)
         self.node.links.send(newcomer, NeighborReply(accepted=True))
@@ -107,7 +107,7 @@ class Joining:
                 self.node.links.send(peer, forward)
 
     def on_forward_join(self, sender: Address, message: ForwardJoin) -> None:
-        """Send a newcomer on; link to it where its walk ends."""
+        """Forward a `ForwardJoin`, or link to the new node if the walk ends here."""
         if message.ttl > self.config.active_walk:
             reason = "walk longer than any of ours"
             raise RemoteProtocolError(reason)

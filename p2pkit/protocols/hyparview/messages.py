@@ -1,7 +1,8 @@
-"""Messages of HyParView: joining, linking, leaving, and shuffling spare peers.
+"""HyParView's messages: join, neighbor request, disconnect and shuffle.
 
-A stream's first message is `core.Hello`, which says where its opener listens; so none
-of these needs to name its sender.
+A stream's first message is `core.Hello`, which gives the sender's listening address, so
+none of these needs to name its sender.
+
 Source: the paper's algorithm 1, and sections 4.3 (`Neighbor`) and 4.4 (`Shuffle`).
 """
 
@@ -14,7 +15,7 @@ from msgspec import Meta
 from p2pkit.core import Hello, Message, MsgpackCodec, Settings
 
 MAX_BYTES = 1 << 17
-"""A payload of 64 KiB with its head; `max_payload_bytes` sets the finer bound."""
+"""Maximum message size: 64 KiB of payload plus headers; see `max_payload_bytes`."""
 
 PeerAddress = tuple[
     Annotated[str, Meta(max_length=45)], Annotated[int, Meta(ge=1, le=65_535)]
@@ -23,18 +24,18 @@ Peers = Annotated[tuple[PeerAddress, ...], Meta(max_length=129)]
 
 
 class Join(Message, frozen=True):
-    """Let me in."""
+    """A new node's request to join the overlay through the receiver."""
 
 
 class ForwardJoin(Message, frozen=True):
-    """A newcomer on its random walk: who takes it when `ttl` is 0 links to it."""
+    """A join on its random walk; the node that receives it with `ttl` 0 links to it."""
 
     newcomer: PeerAddress
     ttl: Annotated[int, Meta(ge=0)]
 
 
 class Neighbor(Message, frozen=True):
-    """Be my neighbor; `urgent` cannot be refused, for I have nobody else."""
+    """A neighbor request; an `urgent` (high-priority) one cannot be refused."""
 
     urgent: bool
 
@@ -46,11 +47,11 @@ class NeighborReply(Message, frozen=True):
 
 
 class Disconnect(Message, frozen=True):
-    """You are no neighbor of mine any more, but a spare one: I had to make room."""
+    """A notice that the sender has moved the receiver to its passive view."""
 
 
 class Shuffle(Message, frozen=True):
-    """Peers that `origin` offers to whomever the walk ends at, itself first."""
+    """A sample of peers, `origin` first, for the node where the random walk ends."""
 
     origin: PeerAddress
     ttl: Annotated[int, Meta(ge=0)]
@@ -58,13 +59,13 @@ class Shuffle(Message, frozen=True):
 
 
 class ShuffleReply(Message, frozen=True):
-    """As many peers in return."""
+    """The reply to a `Shuffle`: an equally large sample of the passive view."""
 
     offer: Peers
 
 
 def codec_with(*news: type[Message]) -> MsgpackCodec:
-    """Return the codec of a membership that also carries these messages."""
+    """Return a codec for the membership messages plus these broadcast messages."""
     return MsgpackCodec(
         Hello, Join, ForwardJoin, Neighbor, NeighborReply, Disconnect, Shuffle,
         ShuffleReply, *news, max_bytes=MAX_BYTES,
@@ -90,9 +91,9 @@ class HyParViewConfig(Settings, frozen=True, kw_only=True):
     shuffle_active, shuffle_passive : int
         Peers of each view that a shuffle offers (ka 3 and kp 4 in the paper).
     shuffle_s : float
-        Seconds between shuffles. The paper counts rounds; this is ours.
+        Seconds between shuffles. Our choice; the paper counts rounds.
     join_jitter_s : float
-        A join waits up to so many seconds, so that nodes started together do not
+        Maximum random delay of a join, so that nodes started together do not
         all arrive at one contact in the same moment.
     answer_s : float
         Timeout for a peer that accepts the connection but does not respond.
@@ -104,10 +105,10 @@ class HyParViewConfig(Settings, frozen=True, kw_only=True):
         partition heals, and for how long (as in serf). With 0, as in the paper, neither
         partitions nor isolated groups heal.
     max_links, max_joins, max_shuffles : int
-        Peers that may hold a stream to us; joins that are taken or passed on, and
-        shuffles that are answered, between two shuffles of our own.
+        Maximum incoming streams; maximum joins handled, and
+        shuffles answered, between two shuffles of our own.
     max_payload_bytes, memory : int
-        Longest payload, and messages remembered so that none is delivered twice.
+        Maximum payload size, and message ids remembered to suppress duplicates.
     """
 
     active: Annotated[int, Meta(ge=1, le=64)] = 5

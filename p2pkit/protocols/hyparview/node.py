@@ -1,12 +1,13 @@
-"""HyParView: a membership that survives the death of most of its members.
+"""HyParView: a membership protocol that survives the failure of most nodes.
 
-What it shows: each node links to five others by streams and keeps thirty more in
-reserve. The links make an overlay that is nearly a random regular graph; when they
-break, peers from the reserve replace them.
+What it shows: each node keeps connections to five peers (the active view) and knows
+thirty more (the passive view). The active views form nearly a random regular graph;
+when a link breaks, a passive peer replaces it.
+
 Source: J. Leitao, J. Pereira, L. Rodrigues, "HyParView: a membership protocol for
 reliable gossip-based broadcast", DSN 2007.
-Read next: ``joining.py``, ``repair.py``, ``healing.py``; for what travels over the
-links `Flooding` below, then the ``plumtree`` package.
+Read next: ``joining.py``, ``repair.py``, ``healing.py``; for broadcast, `Flooding`
+below, then the ``plumtree`` package.
 """
 
 from __future__ import annotations
@@ -48,13 +49,13 @@ from p2pkit.protocols.hyparview.messages import (
 )
 from p2pkit.protocols.hyparview.repair import Repair
 
-# What is done now and then: spare peers are exchanged.
+# Shuffling: the periodic exchange of passive peers.
 #
-# What it shows: the passive view has to be a fresh sample of the whole overlay, or a
-# catastrophe finds it full of the dead. So each node sends some of its peers on a
-# random walk, and takes as many from the node at its end. Source: J. Leitao, J.
-# Pereira, L. Rodrigues, "HyParView", DSN 2007, section 4.4. Read next: ``node.py``,
-# which puts the parts together.
+# What it shows: the passive view must be a fresh sample of the whole overlay, or it
+# holds only dead peers when it is needed. So each node sends some of its peers on a
+# random walk, and receives as many from the node where it ends. Source: J. Leitao, J.
+# Pereira, L. Rodrigues, "HyParView", DSN 2007, section 4.4. Read next: `HyParView`
+# below, which combines the parts.
 
 
 class Shuffling:
@@ -63,11 +64,11 @@ class Shuffling:
     def __init__(self, node: HyParView) -> None:
         self.node, self.config, self.views = node, node.config, node.views
         self.answered = 0  # since our last shuffle
-        self.sent: list[Address] | None = None  # what our open shuffle offered
+        self.sent: list[Address] | None = None  # the offer of our pending shuffle
         self._timer: Timer | None = None
 
     def start(self) -> None:
-        """Shuffle from time to time; up to a tenth sooner, so that none is in step."""
+        """Schedule the next shuffle, up to 10 % early to desynchronize nodes."""
         self.stop()
         delay_s = self.config.shuffle_s * (1.0 - 0.1 * self.node.ctx.rng.random())
         self._timer = self.node.ctx.after(delay_s, self._on_round)
@@ -92,7 +93,7 @@ class Shuffling:
         return {Shuffle: self.on_shuffle, ShuffleReply: self.on_shuffle_reply}
 
     def on_shuffle(self, sender: Address, message: Shuffle) -> None:
-        """Pass a shuffle on; where its walk ends, exchange peers."""
+        """Forward a shuffle, or exchange peers if its walk ends here."""
         self._check(message.offer)
         if message.ttl > self.config.active_walk:
             raise RemoteProtocolError("walk longer than any of ours")
@@ -111,7 +112,7 @@ class Shuffling:
             self._take(message.offer, ours)
 
     def on_shuffle_reply(self, _: Address, message: ShuffleReply) -> None:
-        """Take the peers that came for ours."""
+        """Add the peers in a shuffle reply to the passive view."""
         self._check(message.offer)
         if self.sent is None:
             raise RemoteProtocolError("answer to no question")
@@ -119,7 +120,7 @@ class Shuffling:
         self._take(message.offer, sent)
 
     def _take(self, offer: Sequence[Address], sent: list[Address]) -> None:
-        """Keep what is new; what the other node has now makes room first."""
+        """Add new peers to the passive view, first evicting those that we sent."""
         for peer in offer:
             self.views.keep(peer, sent)
 
@@ -132,10 +133,10 @@ class Shuffling:
         self.node.look_after()
 
 
-# Flooding: everybody passes everything on to all neighbors but the one it came from.
+# Flooding: each node forwards a new message to all neighbors but the sender.
 #
-# What it shows: the plainest broadcast. With n nodes and E links it costs exactly
-# ``2 E - n + 1`` messages, of which ``n - 1`` were needed.
+# What it shows: the simplest broadcast. With n nodes and E links it costs exactly ``2 E
+# - n + 1`` messages, of which only ``n - 1`` are needed.
 # Source: J. Leitao, J. Pereira, L. Rodrigues, "HyParView", DSN 2007, section 4.6.
 # Read next: ``plumtree/node.py``, which sends the payload along a tree instead.
 
@@ -143,7 +144,7 @@ NONCE_BYTES = 8
 
 
 class Flooded(Message, frozen=True):
-    """Something for everybody; `hops` counts the links it has crossed."""
+    """A broadcast message; `hops` counts the links that it has crossed."""
 
     nonce: Annotated[bytes, Meta(max_length=NONCE_BYTES)]
     hops: Annotated[int, Meta(ge=1, le=1_000)]
@@ -158,19 +159,19 @@ class Flooding:
         self.seen = Recent[bytes, None](node.config.memory)
 
     def publish(self, payload: bytes) -> bytes:
-        """Send `payload` to everybody; return the id of the message."""
+        """Broadcast `payload` to all nodes; return the id of the message."""
         require_payload(payload, self.config.max_payload_bytes)
         nonce = self.node.ctx.rng.randbytes(NONCE_BYTES)
         return self._spread(Flooded(nonce, 1, payload), None)
 
     def receive(self, sender: Address, message: Flooded) -> None:
-        """Deliver what is new, and pass it on."""
+        """Deliver and forward a message unless it is a duplicate."""
         if len(message.payload) > self.config.max_payload_bytes:
             raise RemoteProtocolError("oversized payload")
         self._spread(message, sender)
 
     def on_up(self, peer: Address) -> None:
-        """Do nothing: whoever is a neighbor gets what comes from now on."""
+        """Do nothing: flooding keeps no per-neighbor state."""
 
     on_down = on_up
 
@@ -200,7 +201,7 @@ class HyParView(Protocol):
 
     codec: ClassVar[MsgpackCodec] = codec_with(Flooded)
     carrier = "stream"
-    topology = None  # it finds the others by itself
+    topology = None  # it discovers peers itself
     Config: ClassVar[type[HyParViewConfig]] = HyParViewConfig
     Spreading: ClassVar[type[Any]] = Flooding
 
@@ -219,7 +220,7 @@ class HyParView(Protocol):
         self._handlers: dict[type, Callable[[Address, Any], None]] = (
             self.joining.handlers() | self.repair.handlers() | self.shuffling.handlers()
         )
-        self.remembered: list[Address] = []  # from before a restart
+        self.remembered: list[Address] = []  # peers saved before a restart
 
     def receive(self, stream: Address, message: Any) -> None:
         """Handle one message; calls never overlap."""
@@ -235,7 +236,7 @@ class HyParView(Protocol):
             raise RemoteProtocolError("news from a stranger")
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
-        """Join through any of these; resolves to the neighbors once there is one."""
+        """Join through any of these contacts; resolves to the number of neighbors."""
         operation: Operation[int] = Operation("bootstrap", began_s=self.ctx.now())
         known = dict.fromkeys([*contacts, *self.remembered])
         self.joining.start(list(known), operation)
@@ -252,7 +253,7 @@ class HyParView(Protocol):
         self.look_after()
         if len(self.views.passive) < self.config.passive:
             self.joining.again()
-        # Nobody promises an answer, so what came within this time is what there is.
+        # Replies are not guaranteed, so report the state after one timeout.
         wait_s = self.config.answer_s
         self.ctx.after(wait_s, lambda: operation.finish(len(self.views.active)))
         return operation
@@ -282,7 +283,7 @@ class HyParView(Protocol):
                 yield Edge(kind, Contact(0, peer))
 
     def inspect(self) -> dict[str, Any]:
-        """Return both views, and what is under way."""
+        """Return both views, the open links, pending requests and lost peers."""
         return {
             "active": list(self.views.active),
             "passive": list(self.views.passive),
@@ -316,15 +317,14 @@ class HyParView(Protocol):
 
 
 class Views:
-    """The two partial views of one node: few peers in use, many in reserve.
+    """The two partial views of one node: the active view and the passive view.
 
-    Messages travel over the active view. It is small, each of its peers is linked by a
-    stream, and each holds us in its own: links are symmetric. The passive view is
-    larger, costs nothing, and is where replacements are (algorithm 1 of the paper).
+    Messages travel over the active view. It is small and symmetric, and each of its
+    peers has an open stream. The passive view is larger, needs no connections, and
+    supplies replacements (algorithm 1 of the paper).
 
-    `ctx`, `config`, `links`: the node's; every peer in the active view has a link.
-    `on_up`, `on_down`: called with a peer that has come into the active view, or has
-    left it.
+    `ctx`, `config` and `links` are the node's. `on_up` and `on_down` are called when a
+    peer enters or leaves the active view.
     """
 
     def __init__(
@@ -336,18 +336,18 @@ class Views:
         on_down: Callable[[Address], None],
     ) -> None:
         self.ctx, self.config, self.links = ctx, config, links
-        # Dictionaries for their order: that of a set could reach a message.
+        # Dicts, not sets: iteration order affects messages and must be deterministic.
         self.active: dict[Address, None] = {}
         self.passive: dict[Address, None] = {}
         self._on_up, self._on_down = on_up, on_down
 
     @property
     def room(self) -> int:
-        """How many peers more the active view may hold."""
+        """The number of free slots in the active view."""
         return self.config.active - len(self.active)
 
     def admit(self, peer: Address) -> None:
-        """Take a linked peer into the active view; in a full one another makes room."""
+        """Add a connected peer to the active view, evicting a random one if full."""
         if peer in self.active or peer not in self.links:
             return
         if self.room <= 0:
@@ -357,23 +357,23 @@ class Views:
         self._on_up(peer)
 
     def dismiss(self, peer: Address) -> None:
-        """Tell a peer that it is a neighbor no more, and keep it in reserve."""
+        """Send a peer `Disconnect` and move it to the passive view."""
         self.links.send(peer, Disconnect())
         self.links.close(peer)
         self.leave(peer)
         self.keep(peer)
 
     def leave(self, peer: Address) -> None:
-        """Take a peer out of the active view, if it is there."""
+        """Remove a peer from the active view, if present."""
         if peer in self.active:
             del self.active[peer]
             self._on_down(peer)
 
     def keep(self, peer: Address, sent: Iterable[Address] = ()) -> None:
-        """Put a peer into the passive view; in a full one another makes room.
+        """Add a peer to the passive view, evicting another if it is full.
 
-        `peer`: who; ourselves, and peers that are in a view already, are left out.
-        `sent`: peers that go first, for another node has them now.
+        Our own address and peers already in a view are ignored. The peers in `sent` are
+        evicted first, because another node now knows them.
         """
         if peer == self.ctx.me.address or peer in self.active or peer in self.passive:
             return
@@ -383,12 +383,12 @@ class Views:
         self.passive[peer] = None
 
     def forget(self, peer: Address) -> None:
-        """Let a peer that cannot be reached out of both views."""
+        """Remove an unreachable peer from both views."""
         self.leave(peer)
         self.passive.pop(peer, None)
 
     def choose(self, view: Iterable[Address]) -> Address:
-        """Return a random peer of a view that is not empty."""
+        """Return a random peer of a nonempty view."""
         return self.ctx.rng.choice(list(view))
 
     def some(self, view: Iterable[Address], count: int) -> list[Address]:

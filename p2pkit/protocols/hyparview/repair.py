@@ -33,7 +33,7 @@ MAX_ASKED = 16
 
 
 class Repair:
-    """The requests of one node for neighbors."""
+    """Refills a node's active view by sending neighbor requests."""
 
     def __init__(self, node: HyParView) -> None:
         self.node, self.config, self.views = node, node.config, node.views
@@ -43,7 +43,7 @@ class Repair:
         self._refusals = 0
 
     def ask(self, peer: Address, message: Join | Neighbor) -> None:
-        """Ask a peer to be our neighbor."""
+        """Send a peer a join or neighbor request."""
         if peer in self.asked:
             return
         if len(self.asked) >= MAX_ASKED and not isinstance(message, Join):
@@ -89,7 +89,7 @@ class Repair:
             self.views.admit(peer)
 
     def on_neighbor_reply(self, peer: Address, message: NeighborReply) -> None:
-        """Link to a peer that accepted; after a refusal ask another."""
+        """Link to a peer that accepted; after a refusal, try another."""
         if peer not in self.asked:
             raise RemoteProtocolError("answer to no question")
         question, timer = self.asked.pop(peer)
@@ -101,7 +101,7 @@ class Repair:
         self._go_on(peer, question)
 
     def on_disconnect(self, peer: Address, _: Disconnect) -> None:
-        """Keep a former neighbor in reserve, and look for another."""
+        """Move a former neighbor to the passive view, and look for another."""
         if peer not in self.views.active:
             raise RemoteProtocolError("goodbye of a stranger")
         self.node.links.close(peer)
@@ -110,7 +110,7 @@ class Repair:
         self.begin()
 
     def on_failure(self, peer: Address) -> None:
-        """Forget a peer that is gone or does not answer; replace it if need be."""
+        """Remove a failed or unresponsive peer, and replace it if needed."""
         was_active = peer in self.views.active
         question, timer = self.asked.pop(peer, (None, None))
         if timer is not None:
@@ -133,7 +133,7 @@ class Repair:
         if urgent or self.views.room > 0 or peer in self.views.active:
             self.views.admit(peer)
         else:
-            self.views.dismiss(peer)  # somebody else was quicker
+            self.views.dismiss(peer)  # the slot was filled in the meantime
 
     def _go_on(self, peer: Address, question: Join | Neighbor) -> None:
         self.node.joining.on_settled(peer)

@@ -1,7 +1,7 @@
-"""Bitswap: one message that carries wants, answers to them, and blocks.
+"""Bitswap: one message type that carries wants, block presences and blocks.
 
-What it shows: a block travels without its name. The receiver hashes it to learn what it
-is, so a forged block is not a wrong answer: it is an unrequested block.
+What it shows: a block is sent without its digest. The receiver hashes it to learn what
+it is, so a forged block is not a wrong answer: it is an unrequested block.
 Source: the Bitswap specification, version 1.2.0.
 Read next: ``wants.py``.
 """
@@ -26,8 +26,8 @@ class Want(NamedTuple):
 
     cid: Cid
     cancel: bool = False
-    only_have: bool = False  # want-have: say whether you have it
-    send_dont_have: bool = True  # do not be silent if you lack it
+    only_have: bool = False  # want-have: ask only for presence
+    send_dont_have: bool = True  # ask for DONT_HAVE if it is missing
 
 
 @dataclass
@@ -67,7 +67,7 @@ class Bitswap:
 
 
 def _prefix(cid: Cid) -> bytes:
-    """Return all of a CID but its digest."""
+    """Return a CID's prefix: everything but its digest."""
     return b"".join(map(varint, (cid.version, cid.codec, cid.hash, len(cid.digest))))
 
 
@@ -75,13 +75,13 @@ def _name(prefix: bytes, block: bytes) -> Cid:
     version, at = read_varint(prefix)
     codec, at = read_varint(prefix, at)
     function, _ = read_varint(prefix, at)
-    if function not in HASHES or function == IDENTITY:  # nobody asks for those
+    if function not in HASHES or function == IDENTITY:  # never requested
         raise RemoteProtocolError("unknown hash function")
     return Cid(version, codec, function, HASHES[function](block))
 
 
 class BlockReceived(Heard, frozen=True):
-    """A wanted block has come; `what` is its CID, as text."""
+    """A wanted block was received; `what` is its CID, as text."""
 
     size_bytes: int = 0
 
@@ -102,13 +102,13 @@ class IpfsConfig(Settings, frozen=True):
     profile: str = "default"
     """How content is imported: a name in `PROFILES`."""
     max_bytes: Count = MEMORY_BYTES
-    """What a store in memory holds, and the largest content that is fetched into it."""
+    """Capacity of the in-memory store, and so the maximum size of fetched content."""
     window: Count = 128
-    """Blocks that one fetch looks for at once."""
+    """Maximum blocks that one fetch wants concurrently."""
     pipeline: Count = 16
-    """Blocks asked of one peer at once; fewer of a slow one."""
+    """Maximum outstanding block requests per peer; fewer for a slow one."""
     max_wants: Count = 16_384
-    """Wants of one peer that are remembered."""
+    """Maximum wantlist entries remembered per peer."""
     retry_s: Seconds = 3.0
     """Seconds until blocks are requested elsewhere, and contacts are redialed."""
     search_s: Seconds = 10.0

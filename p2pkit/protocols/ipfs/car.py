@@ -1,7 +1,7 @@
-"""CAR files: the roots of a DAG, then its blocks, each behind its CID.
+"""CAR files: the roots of a DAG, then its blocks, each prefixed with its CID.
 
-What it shows: an archive that needs no checksum and no signature. Every block is held
-against its CID, and every link from the root down must lead to a block.
+What it shows: an archive that needs no checksum and no signature. Every block is
+verified against its CID, and every link from the root down must lead to a block.
 Source: the IPLD specifications of CARv1 and CARv2. We write the first and read both.
 Read next: ``bitswap.py``.
 """
@@ -32,16 +32,16 @@ V2_HEADER = struct.Struct("<16xQQ8x")  # where the CARv1 inside starts, and its 
 MAX_SECTION_BYTES = MAX_BLOCK_BYTES + 2 * MAX_DIGEST_BYTES
 MAX_ROOTS = 256
 NO_HEADER = f"it has no header with 1 to {MAX_ROOTS} roots"
-NO_ROOT = Cid.parse("bafkqaaa")  # the customary root of a mere heap of blocks
+NO_ROOT = Cid.parse("bafkqaaa")  # the customary placeholder root
 
 
 def export_car(root: Cid, blocks: Blocks) -> bytes:
-    """Return a DAG as a CAR, the same bytes as ``ipfs dag export`` writes."""
+    """Return a DAG as a CAR, byte-identical to ``ipfs dag export``."""
     return header(root) + b"".join(section(c, blocks[c]) for c in walk(blocks, root))
 
 
 def import_car(source: Source, blocks: Blocks) -> list[Cid]:
-    """Store the blocks of a CAR and return its roots; `ContentError` unless whole."""
+    """Store a CAR's blocks and return its roots; `ContentError` if incomplete."""
     car, named = CarReader(opened(source)), set[tuple[int, bytes]]()
     for cid, block in car:
         blocks.put(cid, block)
@@ -55,7 +55,7 @@ def import_car(source: Source, blocks: Blocks) -> list[Cid]:
 
 
 def header(root: Cid) -> bytes:
-    """Return ``{"roots": [root], "version": 1}`` in DAG-CBOR, behind its length."""
+    """Return ``{"roots": [root], "version": 1}`` in DAG-CBOR, length-prefixed."""
     link = b"\0" + bytes(root)
     length = [0x40 + len(link)] if len(link) < 24 else [0x58, len(link)]
     roots = b"\x81\xd8\x2a" + bytes(length) + link
@@ -67,7 +67,7 @@ def section(cid: Cid, block: bytes) -> bytes:
 
 
 class CarReader:
-    """Yields verified blocks; `at` is where the part that is known to be good ends."""
+    """An iterator over a CAR's verified blocks; `at` is the end of the valid data."""
 
     def __init__(self, file: IO[bytes], *, skip_damaged: bool = False) -> None:
         self.file, self.skip_damaged, self.at, self._end = file, skip_damaged, 0, inf
@@ -119,7 +119,7 @@ def _exactly(file: IO[bytes], size: int) -> bytes:
 
 
 def _cbor(file: IO[bytes], depth: int = 0) -> Any:
-    """Read one value, of the kinds that a header has."""
+    """Read one CBOR value, of the types that a CAR header uses."""
     kind, number = divmod(_exactly(file, 1)[0], 32)
     if number >= 24:
         number = int.from_bytes(_exactly(file, 1 << number - 24))

@@ -1,10 +1,11 @@
-"""Chunkers: cut a file every so many bytes, or where its content says so.
+"""Chunkers: split a file at fixed offsets, or at content-defined boundaries.
 
-What it shows: one inserted byte moves all that follows past the cuts by size, and every
-later chunk gets a new name. Cuts by content move along, so one chunk changes.
+What it shows: with fixed-size chunks, one inserted byte shifts all later data, so every
+later chunk gets a new CID. Content-defined boundaries shift too, so one chunk changes.
+
 Source: Muthitacharoen et al., "A Low-bandwidth Network File System", SOSP 2001; the
-gear hash as in Xia et al., "FastCDC", USENIX ATC 2016. Where they cut at the greatest
-length for want of a low hash, we cut at the lowest hash: that, too, moves along.
+gear hash as in Xia et al., "FastCDC", USENIX ATC 2016. If no hash is low enough they
+cut at the maximum length; we cut at the lowest hash, which is also content-defined.
 Read next: ``unixfs.py``.
 """
 
@@ -26,9 +27,9 @@ Source = bytes | IO[bytes]
 
 CHUNK_BYTES = 256 << 10  # kubo's default
 WINDOW_BYTES = 32
-SPREAD = 4  # chunks by content are at most this factor from their mean size
+SPREAD = 4  # maximum factor between a content-defined chunk's size and the mean
 GEAR = struct.unpack("<256I", shake_128(b"gear").digest(4 * 256))
-"""An arbitrary number for each value of a byte; other numbers give other CIDs."""
+"""The gear table: an arbitrary number per byte value; changing it changes CIDs."""
 
 
 def opened(source: Source) -> IO[bytes]:
@@ -72,12 +73,12 @@ def first_cut(data: bytes, size: int) -> int:
 
 
 def gear_hashes(data: bytes) -> NDArray[np.uint32]:
-    """Return a hash of every window of 32 bytes.
+    """Return the gear hash of every 32-byte window.
 
-    Byte by byte it is ``h = (h << 1) + GEAR[byte]`` in 32 bits, where a byte has been
-    shifted out after 32 steps. Here all windows are doubled at once, five times.
+    Sequentially it is ``h = (h << 1) + GEAR[byte]`` in 32 bits, so a byte drops out
+    after 32 steps. This vectorized form doubles the window width five times.
     """
-    import numpy as np  # late: it is slow to load, and starts threads
+    import numpy as np  # lazy: it is slow to load, and starts threads
 
     hashes = np.array(GEAR, np.uint32).take(np.frombuffer(data, np.uint8))
     for width in (1, 2, 4, 8, 16):

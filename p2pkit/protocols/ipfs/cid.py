@@ -1,8 +1,9 @@
-"""CIDs: a block is named by its hash, and the name says how it was made.
+"""CIDs: a block is identified by its hash, in a self-describing format.
 
-What it shows: the name is enough to verify the bytes, wherever they came from. A CID is
-version, codec (how to read the block), hash function, length and digest. Version 0 is
-the last three alone, and always means dag-pb and SHA-256.
+What it shows: the CID is enough to verify the bytes, wherever they came from. It holds
+a version, codec (the block's format), hash function, length and digest. Version 0 has
+only the last three, and implies dag-pb and SHA-256.
+
 Source: the CID, multihash and multibase specifications of multiformats.
 Read next: ``chunkers.py``.
 """
@@ -35,17 +36,17 @@ from p2pkit.protocols.libp2p.encoding import (
 RAW, DAG_PB = 0x55, 0x70
 IDENTITY, SHA2_256 = 0x00, 0x12
 MAX_DIGEST_BYTES = 128
-MAX_BLOCK_BYTES = 2 << 20  # what bitswap carries
+MAX_BLOCK_BYTES = 2 << 20  # Bitswap's limit
 
 HASHES: dict[int, Callable[[bytes], bytes]] = {
-    IDENTITY: lambda data: data,  # a tiny block stands in its own name
+    IDENTITY: lambda data: data,  # a tiny block is inlined in its CID
     SHA2_256: lambda data: hashlib.sha256(data).digest(),
     0x13: lambda data: hashlib.sha512(data).digest(),
     0x14: lambda data: hashlib.sha3_512(data).digest(),
     0x16: lambda data: hashlib.sha3_256(data).digest(),
     0xB220: lambda data: hashlib.blake2b(data, digest_size=32).digest(),
 }
-"""Only whole digests count: a short one can be forged, even into a cycle."""
+"""Only full digests are accepted: a truncated one can be forged, even into a cycle."""
 
 OF_EMPTY = {code: function(b"") for code, function in HASHES.items()}
 
@@ -58,7 +59,7 @@ BASES: dict[str, Callable[[str], bytes]] = {
 
 
 class ContentError(ProtocolError):
-    """A block, DAG or CAR is damaged, incomplete, or beyond a bound."""
+    """A block, DAG or CAR is damaged or incomplete, or exceeds a limit."""
 
 
 class Cid(msgspec.Struct, frozen=True, gc=False):
@@ -96,7 +97,7 @@ class Cid(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def multihash(self) -> bytes:
-        """What all CIDs of one block share, whatever their version and codec."""
+        """The multihash, which a block's CIDs share across versions and codecs."""
         return varint(self.hash) + prefixed(self.digest)
 
     def __bytes__(self) -> bytes:

@@ -2,7 +2,7 @@
 
 What it shows: a hash proves that these are the bytes that were named, not that they are
 harmless. Five blocks that each link a thousand times to the next are a valid file of a
-petabyte. So a DAG is measured, each block once, before it is unfolded.
+petabyte. So a DAG is measured, each block once, before it is expanded.
 Source: Merkle, "A Digital Signature Based on a Conventional Encryption Function", 1987.
 Read next: ``car.py``.
 """
@@ -15,17 +15,17 @@ from typing import NamedTuple
 from p2pkit.protocols.ipfs.cid import IDENTITY, MAX_BLOCK_BYTES, Cid, ContentError
 from p2pkit.protocols.ipfs.unixfs import DagNode
 
-MAX_DEPTH = 128  # folders in folders, and the levels of a file
+MAX_DEPTH = 128  # nested folders plus the levels of a file
 MAX_LINKS = 1_000_000  # 260 GB in chunks of the usual size
 MEMORY_BYTES = 1 << 30
 
 
 class NotFound(ContentError):
-    """A block is not to be had, or a folder has no such name."""
+    """A block is unavailable, or a folder has no entry with that name."""
 
 
 class StoreFull(ContentError):
-    """A block does not fit the memory or disk that is there for it."""
+    """A block does not fit in the store's memory or disk space."""
 
 
 class Blocks:
@@ -83,7 +83,7 @@ class Blocks:
 
 
 class Extent(NamedTuple):
-    """How large a DAG is when a block counts as often as it is linked."""
+    """The expanded size of a DAG, counting a block once for each link to it."""
 
     size: int = 0
     links: int = 0
@@ -103,7 +103,7 @@ class Extent(NamedTuple):
 
 
 def measure(blocks: Blocks, root: Cid) -> Extent:
-    """Return the extent of a DAG, or raise `ContentError` if it is beyond a bound."""
+    """Return the extent of a DAG, or raise `ContentError` if it exceeds a limit."""
     known: dict[Cid, Extent] = {}
 
     def extent(cid: Cid, depth: int) -> Extent:
@@ -124,9 +124,9 @@ def measure(blocks: Blocks, root: Cid) -> Extent:
 
 
 def walk(blocks: Blocks, root: Cid, *, repeat: bool = False) -> Iterator[Cid]:
-    """Yield the CIDs of a DAG, depth first; with `repeat`, as often as they are linked.
+    """Yield the CIDs of a DAG, depth first; with `repeat`, once for each link.
 
-    Each is yielded before its block is opened, so the caller may fetch it then.
+    Each is yielded before its block is read, so the caller may fetch it then.
     """
     todo, seen, count = [(root, 0)], set[Cid](), 0
     while todo:

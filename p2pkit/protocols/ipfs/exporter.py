@@ -1,8 +1,9 @@
-"""The exporter: from a DAG back to paths, folders and ranges of bytes.
+"""The exporter: resolves paths, lists folders and reads byte ranges from a DAG.
 
-What it shows: a part of the content needs only the blocks on the way to it, and these
-are its proof. Each walk here yields a block's CID before it opens the block: a node
-then fetches it if it is missing, and a gateway sends it along.
+What it shows: reading part of the content needs only the blocks on the path to it, and
+these are its Merkle proof. Each traversal yields a CID before it reads the block, so a
+node can fetch it if it is missing, and a gateway can send it along.
+
 Source: the UnixFS specification.
 Read next: ``hamt.py``.
 """
@@ -20,7 +21,7 @@ from p2pkit.protocols.ipfs.unixfs import Kind, Link, decode_name, encode_name
 
 
 def extract(path: Cid | str, blocks: Blocks) -> Tree:
-    """Return the file or folder at a CID or ``CID/path``; of a symlink, its target."""
+    """Return the file, folder or symlink target at a CID or ``CID/path``."""
 
     def unfold(cid: Cid) -> Tree:
         if blocks.node(cid).is_folder:
@@ -35,7 +36,7 @@ def extract(path: Cid | str, blocks: Blocks) -> Tree:
 def read(
     blocks: Blocks, root: Cid, start: int = 0, end: int | None = None
 ) -> Iterator[Cid | bytes]:
-    """Yield the bytes of a file from `start` up to `end`, and the CIDs on the way."""
+    """Yield a file's bytes in ``[start, end)``, and the CIDs of the blocks used."""
     yield root
     size, links = blocks.node(root).size, 0
     end = size if end is None else end
@@ -81,7 +82,7 @@ def scan(blocks: Blocks, root: Cid) -> Iterator[Cid | Link]:
 
 
 def entries(blocks: Blocks, folder: Cid) -> dict[str, Cid]:
-    """Return what a folder holds, by names that are safe to create."""
+    """Return a folder's entries by name, rejecting unsafe or duplicate names."""
     links = [one for one in scan(blocks, folder) if isinstance(one, Link)]
     found = {decode_name(link.name): link.cid for link in links}
     if len(found) < len(links):
@@ -91,7 +92,7 @@ def entries(blocks: Blocks, folder: Cid) -> dict[str, Cid]:
 
 
 def resolve(blocks: Blocks, cid: Cid, names: Sequence[str]) -> Iterator[Cid]:
-    """Yield the CIDs along a path; the last is what the path names."""
+    """Yield the CIDs along a path, ending with its target."""
     for name in names:
         cid = yield from _look_up(blocks, cid, name)
     yield cid
@@ -102,7 +103,7 @@ def _look_up(blocks: Blocks, folder: Cid, name: str) -> Generator[Cid, None, Cid
     for level in count():
         yield cid
         node = blocks.node(cid)
-        # Of entries with the same name, the first counts.
+        # If names are duplicated, the first entry wins.
         links = {link.name: link.cid for link in node.links[::-1] if node.is_folder}
         label = slot(wanted, level, node.fanout) if node.kind is Kind.SHARD else b""
         if label + wanted in links:

@@ -1,8 +1,9 @@
-"""Sharded folders: a hash array mapped trie, for what does not fit one block.
+"""Sharded folders: a hash array mapped trie (HAMT) for folders beyond one block.
 
-What it shows: the hash of a name, 8 bits at a time, is the way to its entry; so one
-file among a million is found, and proven, by three or four blocks. A link's name starts
-with its slot in hexadecimal. If that is all of it, it leads to the next shard.
+What it shows: the hash of a name, 8 bits at a time, is the path to its entry, so three
+or four blocks find and prove one file among a million. A link's name starts with its
+slot in hexadecimal; a link with no more than that points to a child shard.
+
 Source: the UnixFS specification, "HAMTDirectory"; Appleby's MurmurHash3.
 Read next: ``dag.py``.
 """
@@ -37,7 +38,7 @@ def shard(
 
 
 def slot(name: bytes, level: int, fanout: int) -> bytes:
-    """Return the label of the slot for a name, in a shard so far below the top."""
+    """Return the label of a name's slot in a shard at depth `level`."""
     unused_bits = 64 - (level + 1) * (fanout.bit_length() - 1)
     if unused_bits < 0:
         raise ContentError("a sharded folder is deeper than its hash of 64 bits allows")

@@ -1,7 +1,7 @@
 """The importer: files and folders become a Merkle DAG, from the leaves up.
 
 What it shows: a CID names a DAG, and one file has many. Two programs get the same CID
-only if they cut, wrap and link alike: if they use the same profile.
+only if they use the same profile: the same chunking, leaf format and layout.
 Source: the UnixFS specification, with the balanced layout; IPIP-499 for the profiles.
 Read next: ``exporter.py``.
 """
@@ -22,7 +22,7 @@ from p2pkit.protocols.ipfs.unixfs import DagNode, Kind, Link, decode_name, encod
 Tree = bytes | Mapping[str, Any]
 """A file is its bytes; a folder is a dictionary of files and folders by name."""
 
-Part = tuple[Link, int]  # a piece of a file, and how many of its bytes are there
+Part = tuple[Link, int]  # a link to part of a file, and that part's size
 
 SHARD_ABOVE_BYTES = 256 << 10
 
@@ -36,7 +36,7 @@ class Profile:
     raw_leaves: bool = False  # a leaf is the chunk itself, not a node around it
     version: int = 0
     chunker: Callable[[Source, int], Iterator[bytes]] = by_size
-    shards_by_block: bool = False  # weighs a folder's block, not its names and CIDs
+    shards_by_block: bool = False  # shard by block size, not by names and CIDs
 
     def __post_init__(self) -> None:
         if self.max_links < 2 or self.version not in (0, 1):
@@ -64,7 +64,7 @@ def add(
 
 
 class Importer:
-    """Makes blocks by one profile; each method returns the link to what it made."""
+    """Builds blocks with one profile; each method returns a link to its result."""
 
     def __init__(self, blocks: Blocks | None, profile: Profile | str) -> None:
         if isinstance(profile, str) and profile not in PROFILES:
@@ -95,7 +95,7 @@ class Importer:
         links = [one._replace(name=encode_name(name)) for name, one in entries.items()]
         links.sort(key=lambda link: link.name)
         for link in links:
-            decode_name(link.name)  # what nobody could extract is refused now
+            decode_name(link.name)  # reject names that could not be extracted
         node = DagNode(Kind.FOLDER, links=tuple(links))
         if self.profile.shards_by_block:
             weight = len(node.encode())

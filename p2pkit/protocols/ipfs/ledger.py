@@ -1,8 +1,9 @@
-"""The ledger: what one neighbor wants of us, and the answers that it is due.
+"""The ledger: one neighbor's wantlist, and the responses that we owe it.
 
-What it shows: a want stays until it is met or canceled. A node that is still fetching
-passes each block on as it arrives, so content flows along a chain of interested peers.
-Source: the Bitswap specification. Everybody is served; there is no tit for tat.
+What it shows: a want persists until it is served or canceled. A node that is still
+fetching forwards each block as it arrives, so content flows along a chain of peers.
+
+Source: the Bitswap specification. All peers are served; there is no tit for tat.
 Read next: ``session.py``.
 """
 
@@ -20,7 +21,7 @@ BATCH_BYTES = 64 << 10  # small blocks share a message until it has this size
 
 
 class Ledger:
-    """The wants of one peer: `limit` to be answered, and as many that we cannot."""
+    """One peer's wantlist: up to `limit` wants to answer, and as many unmet ones."""
 
     def __init__(self, limit: int) -> None:
         self.limit = limit
@@ -37,7 +38,7 @@ class Ledger:
             if want.cancel:
                 self.due.pop(want.cid, None)
             elif want.cid in self.due or len(self.due) < self.limit:
-                # A want-have does not take back a want-block.
+                # A want-have does not downgrade a want-block.
                 only_have = want.only_have and before.only_have
                 self.due[want.cid] = want._replace(only_have=only_have)
 
@@ -46,7 +47,7 @@ class Ledger:
             self.due[want.cid] = want
 
     def answer(self, blocks: Blocks) -> Bitswap:
-        """Return the next message: the oldest wants first."""
+        """Build the next response, serving the oldest wants first."""
         message, size = Bitswap(), 0
         while self.due and size < BATCH_BYTES:
             cid, want = self.due.popitem(last=False)

@@ -1,9 +1,9 @@
 """An IPFS node: a store of blocks, and bitswap with its neighbors over libp2p.
 
-What it shows: adding content sends nothing, and who fetches it can serve it. There is
-no DHT here: a node finds what its neighbors have.
+What it shows: adding content sends nothing, and any node that fetches it can serve it.
+There is no DHT here: a node finds what its neighbors have.
 Source: Benet, "IPFS - Content Addressed, Versioned, P2P File System", 2014.
-Read next: ``p2pkit.services.ipfs_gateway``, the door for HTTP clients.
+Read next: ``p2pkit.services.ipfs_gateway``, the HTTP gateway.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class Ipfs(Protocol):
         self.on_connected, self.on_closed = self.host.on_connected, self.host.on_closed
         self.wants = Wants(ctx, config, self.host)
         self.ledgers: dict[str, Ledger] = {}
-        self._known: dict[Address, Multiaddress] = {}  # whom we stay connected to
+        self._known: dict[Address, Multiaddress] = {}  # peers to stay connected to
         self._operations = 0
         ctx.after(config.retry_s, self._on_round)
 
@@ -74,7 +74,7 @@ class Ipfs(Protocol):
         return self._fetch("get", path, lambda cid: extract(cid, self.blocks))
 
     def fetch(self, path: str) -> Operation[str]:
-        """Fetch it into the store only; the result is its CID."""
+        """Fetch a DAG into the store without extracting it; resolves to its CID."""
         return self._fetch("fetch", path, str)
 
     def block(self, path: str) -> Operation[bytes]:
@@ -92,17 +92,17 @@ class Ipfs(Protocol):
         return [str(root) for root in roots]
 
     def multiaddress(self) -> str:
-        """Return what others connect to."""
+        """Return this node's multiaddress, for peers to connect to."""
         return str(Multiaddress(self.ctx.me.address, self.host.identity.peer_id))
 
     def connect(self, multiaddress: str) -> Operation[str]:
-        """Connect to a peer, and again whenever it is lost; the result is its id."""
+        """Connect to a peer, and reconnect if it is lost; resolves to its peer id."""
         to = Multiaddress.parse(multiaddress)
         self._known[to.address] = to
         return self.host.dial(to)
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
-        """Connect to all contacts; it fails if there are some and none answers."""
+        """Connect to all contacts; fails only if every attempt fails."""
         self.contacts = tuple(one for one in contacts if one != self.ctx.me.address)
         dials = [self.connect(str(Multiaddress(one))) for one in self.contacts]
         joined: Operation[None] = Operation("bootstrap")
@@ -136,7 +136,7 @@ class Ipfs(Protocol):
         }
 
     def save(self) -> bytes:
-        """Return all blocks as a CAR, whose root means nothing."""
+        """Return all blocks as a CAR with a placeholder root."""
         sections = (car.section(cid, self.blocks[cid]) for cid in self.blocks)
         return car.header(car.NO_ROOT) + b"".join(sections)
 
@@ -160,7 +160,7 @@ class Ipfs(Protocol):
         self._offer(cid for cid in message.blocks if cid in self.blocks)
 
     def _offer(self, stored: Iterable[Cid]) -> None:
-        """Hand new blocks to whoever waits for them, here or at a neighbor."""
+        """Deliver newly stored blocks to local sessions and to peers that want them."""
         for cid in stored:
             if cid in self.wants.searches:
                 self.wants.deliver(cid, self.blocks[cid])

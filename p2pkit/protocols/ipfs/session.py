@@ -1,8 +1,8 @@
 """A session: fetch a root, then what it links to, until nothing is missing.
 
 What it shows: trust flows down the DAG. Each verified block names the next ones, which
-are then fetched in parallel, from any peer. What the store has is never asked for, so a
-second version of a folder costs what has changed.
+are then fetched in parallel, from any peer. Stored blocks are never requested, so a
+second version of a folder costs only its changes.
 Source: the Bitswap specification; Benet, "IPFS", 2014, section 3.5.
 Read next: ``node.py``.
 """
@@ -17,9 +17,9 @@ from p2pkit.protocols.ipfs.wants import Wants
 
 
 class Session:
-    """Fetches the blocks along a path and, if `is_deep`, all below its end.
+    """Fetches the blocks along a path and, if `is_deep`, the whole DAG below it.
 
-    The result of its `operation` is the CID at the end of the path.
+    Its `operation` resolves to the CID at the end of the path.
     """
 
     def __init__(
@@ -68,7 +68,7 @@ class Session:
             self.operation.finish(self.target)
 
     def _want(self, cid: Cid, depth: int) -> None:
-        cid.hasher()  # what could not be verified is not asked for
+        cid.hasher()  # raises if we could not verify the block
         self._wanted[cid] = depth
         self.wants.add(cid, self._on_block)
 

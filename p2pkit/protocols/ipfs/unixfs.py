@@ -1,8 +1,9 @@
-"""UnixFS: blocks that link to blocks, and so make files and folders.
+"""UnixFS: files and folders as blocks that link to other blocks.
 
-What it shows: a link is a hash, so the name of the root vouches for all below it, and
-no block can link to itself: it would have to contain its own hash. A block is two
-protobuf messages, one in the other: dag-pb has the links, UnixFS what they mean.
+What it shows: a link is a hash, so the root's CID authenticates the whole DAG, and no
+block can link to itself: it would have to contain its own hash. A block is two nested
+protobuf messages: dag-pb holds the links, and UnixFS their meaning.
+
 Source: the specifications of DAG-PB and UnixFS. Left out: modes and times of files.
 Read next: ``importer.py``.
 """
@@ -28,12 +29,12 @@ class Kind(IntEnum):
 
 class Link(NamedTuple):
     cid: Cid
-    total_bytes: int = 0  # of all blocks from there down; a claim, called Tsize
+    total_bytes: int = 0  # Tsize: the claimed size of the linked sub-DAG
     name: bytes = b""
 
 
 class DagNode(NamedTuple):
-    """What a block says.
+    """A decoded block: a file node, folder, symlink or shard.
 
     >>> print(Cid.of(DagNode(Kind.FOLDER).encode(), DAG_PB, version=0))
     QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn
@@ -51,7 +52,7 @@ class DagNode(NamedTuple):
 
     @property
     def size(self) -> int:
-        """The bytes that it claims to stand for."""
+        """The size in bytes that the node claims for its content."""
         if self.is_folder:
             return sum(link.total_bytes for link in self.links)
         return len(self.data) + sum(self.sizes)
@@ -73,7 +74,7 @@ class DagNode(NamedTuple):
 
     @classmethod
     def decode(cls, cid: Cid, block: bytes) -> Self:
-        """Read a block as its CID says, or raise `ContentError`."""
+        """Decode a block with its CID's codec, or raise `ContentError`."""
         if cid.codec == RAW:
             return cls(Kind.FILE, block)
         try:
@@ -94,7 +95,7 @@ class DagNode(NamedTuple):
             Link(Cid.decode(link.blob(1)), link.number(3), link.blob(2))
             for link in map(Fields, outer.blobs(2))
         )
-        kind = Kind(inner.number(1) or Kind.FILE)  # 0 is an older word for a leaf
+        kind = Kind(inner.number(1) or Kind.FILE)  # 0 (Raw) is a legacy leaf type
         node = cls(kind, inner.blob(2), links, tuple(inner.numbers(4)), inner.number(6))
         if not node.is_folder and len(node.sizes) != len(links):
             raise ValueError("it does not have one size for each link")
@@ -109,12 +110,12 @@ class DagNode(NamedTuple):
 
 
 def encode_name(name: str) -> bytes:
-    """Return a file's name as links hold it; bytes that are no UTF-8 are kept."""
+    """Encode a file name for a link, preserving bytes that are not UTF-8."""
     return name.encode(errors="surrogateescape")
 
 
 def decode_name(name: bytes) -> str:
-    """Return the name in a link, unless it would lead out of its folder."""
+    """Decode a link's name; raises `ContentError` if it could escape its folder."""
     if name in (b"", b".", b"..") or b"/" in name or b"\0" in name:
         reason = f"{name[:60].decode(errors='replace')!r} is no name inside a folder"
         raise ContentError(reason)

@@ -1,7 +1,8 @@
-"""Wants: ask all neighbors who has a block, and one of them for it.
+"""The wantlist: ask all neighbors whether they have a block, then fetch it from one.
 
 What it shows: want-have is cheap and goes to all neighbors; want-block goes to the
-holder with the least to do. So a block comes once, and fast peers are asked most.
+least loaded holder. So each block arrives once, and fast peers get the most requests.
+
 Source: de la Rocha, Dias and Psaras, "Accelerating Content Routing with Bitswap", 2021.
 Read next: ``ledger.py``.
 """
@@ -30,25 +31,27 @@ OnBlock = Callable[[Cid, bytes], None]
 
 @dataclass
 class Search:
-    """What we know of a block that we want."""
+    """The request state of one wanted block."""
 
     since_s: float  # when we last asked for it
     calls: list[OnBlock] = field(default_factory=list)
-    holders: dict[str, None] = field(default_factory=dict)  # who says it has it
-    asked: str = ""  # the holder that is to send it
-    slow: set[str] = field(default_factory=set)  # who was asked, and may yet send it
-    spoiled: set[str] = field(default_factory=set)  # who sent other bytes instead
+    holders: dict[str, None] = field(default_factory=dict)  # peers that sent HAVE
+    asked: str = ""  # the holder that was sent the want-block
+    slow: set[str] = field(default_factory=set)  # timed out, but may still send it
+    spoiled: set[str] = field(default_factory=set)  # sent forged data instead
 
 
 class Wants:
-    """The asking half of a node; what it has to say goes out at `flush`."""
+    """The Bitswap client; its messages are queued and sent by `flush`."""
 
     def __init__(self, ctx: Context, config: IpfsConfig, host: Host) -> None:
         self.ctx, self.config, self.host = ctx, config, host
         self.searches: dict[Cid, Search] = {}
         self.forgers: set[str] = set()
-        self._ended = Recent[Cid, None](config.max_wants)  # a late copy is no forgery
-        self._gave_s: dict[str, deque[float]] = {}  # when a peer's last blocks came
+        # Late duplicates are not forged
+        self._ended = Recent[Cid, None](config.max_wants)
+        # Recent block arrival times, by peer
+        self._gave_s: dict[str, deque[float]] = {}
         self._outbox: defaultdict[str, dict[Cid, Want]] = defaultdict(dict)
 
     def add(self, cid: Cid, call: OnBlock) -> None:
@@ -88,7 +91,7 @@ class Wants:
                 search.asked = ""
 
     def on_block(self, peer: str, cid: Cid, block: bytes) -> None:
-        """Take a block, whose `cid` we have computed ourselves."""
+        """Handle a received block, whose `cid` was computed locally."""
         sender = self.host.peers[peer].listens_at
         if cid in self.searches:
             self._gave_s[peer].append(self.ctx.now())
@@ -103,7 +106,7 @@ class Wants:
             call(cid, block)
 
     def retry(self) -> None:
-        """Take blocks away from silent peers, and ask again who has them."""
+        """Withdraw overdue requests, and broadcast want-have for them again."""
         sending = self.host.sending()
         for cid, search in self.searches.items():
             if not self._is_overdue(search, search.asked in sending):
@@ -117,12 +120,12 @@ class Wants:
         self.flush()
 
     def flush(self) -> None:
-        """Give each block to the holder with most room; send one message a peer."""
+        """Assign each block to its least loaded holder; send one message per peer."""
         room = Counter({peer: self._pipeline(peer) for peer in self._gave_s})
         room.subtract(
             p for one in self.searches.values() for p in (one.asked, *one.slow)
         )
-        # What a slow peer may yet send is asked of another last.
+        # Blocks that a slow peer may still send are reassigned last.
         for cid, search in sorted(self.searches.items(), key=lambda x: len(x[1].slow)):
             if search.holders and not search.asked:
                 peer = min(search.holders, key=lambda p: (p in self.forgers, -room[p]))
@@ -136,7 +139,7 @@ class Wants:
         self._outbox.clear()
 
     def _pipeline(self, peer: str) -> int:
-        """Return how many blocks a peer may owe us: twice its last second's, or two."""
+        """Return a peer's request limit: twice its blocks in the last second, or 2."""
         times_s = self._gave_s[peer]
         lately = len(times_s) - bisect(times_s, self.ctx.now() - 1)
         return min(2 * max(1, lately), self.config.pipeline)

@@ -17,7 +17,7 @@ from p2pkit.core import Contact
 
 
 class Place(Enum):
-    """Where the sender of a message was placed in a bucket."""
+    """The outcome of adding a contact to a bucket."""
 
     NEW = "in the bucket, for the first time"
     KNOWN = "in the bucket already"
@@ -48,17 +48,17 @@ class KBucket:
     def __init__(self, k: int, now: float) -> None:
         self.k = k
         self.entries: dict[int, Entry] = {}  # a dict keeps the order of insertion
-        self.replacements: dict[int, Entry] = {}  # most recently heard from last
+        self.replacements: dict[int, Entry] = {}  # most recently seen last
         self.touched_s = now  # when a lookup last ended in our range
 
     @property
     def full(self) -> bool:
-        """Whether k contacts are in."""
+        """Whether the bucket holds k contacts."""
         return len(self.entries) >= self.k
 
     @property
     def sound(self) -> bool:
-        """Whether no contact is in doubt, having let a request fail."""
+        """Whether no contact has failed a request since its last response."""
         return not any(entry.misses for entry in self.entries.values())
 
     def heard(self, contact: Contact, now: float) -> Place:
@@ -84,10 +84,9 @@ class KBucket:
         return WAITING
 
     def touch(self, node_id: int, now: float) -> None:
-        """Take note of a query from a contact: it moves to the end of the line.
+        """Record a query from a contact by making it the most recently seen.
 
-        That proves less than an answer, for a source address can be forged, so what
-        the contact missed stays counted.
+        Its failure count is kept, since a query's source address can be spoofed.
         """
         entry = self.entries.pop(node_id)
         entry.heard_s = now
@@ -123,7 +122,7 @@ class KBucket:
         return False
 
     def good(self, but: int = -1) -> list[Contact]:
-        """Return the contacts that are not in doubt, without the id `but`."""
+        """Return the contacts without failed requests, excluding the id `but`."""
         out = self.entries.get(but)
         return [e.contact for e in self.entries.values() if not (e.misses or e is out)]
 

@@ -24,7 +24,7 @@ THRESHOLDS = {8: 1.5, 20: 0.94}
 """Alarm thresholds by k, for at most about 1 % false alarms; see `false_alarm_rate`."""
 
 MIN_SHARE = 1e-12
-"""Smaller expected shares are lost in rounding, and count as this one."""
+"""The floor for expected shares; smaller ones are lost to rounding."""
 
 
 def expected_share(length: int, nodes: int, k: int) -> float:
@@ -43,7 +43,7 @@ def _share_below(length: int, nodes: int, k: int) -> float:
     """Return the expected share of the k closest ids that have a shorter prefix."""
     if length == 0:
         return 0.0
-    # The number of ids that share `length` bits is binomial; they leave k - j places.
+    # The number j of ids that share `length` bits is binomial; k - j slots remain.
     p, places = 2.0**-length, 0.0
     probability = exp(nodes * log1p(-p))
     for j in range(k):
@@ -53,7 +53,7 @@ def _share_below(length: int, nodes: int, k: int) -> float:
 
 
 def divergence(key: int, ids: Sequence[int], nodes: int) -> float:
-    """Return how unlike honest ids the ids closest to a key are; 0 is a perfect fit.
+    """Return the KL divergence of the closest ids' prefix lengths from honest ones.
 
     Parameters
     ----------

@@ -18,7 +18,7 @@ ID_BITS = 160
 
 
 def distance(a: int, b: int) -> int:
-    """Return how far two ids are from each other, in ``[0, 2**160)``.
+    """Return the XOR distance between two ids, in ``[0, 2**160)``.
 
     Examples
     --------
@@ -29,7 +29,7 @@ def distance(a: int, b: int) -> int:
 
 
 def prefix_length(a: int, b: int) -> int:
-    """Return how many leading bits two ids share: 0 for different halves, 160 for one.
+    """Return the length of the common prefix of two ids; 160 if they are equal.
 
     Examples
     --------
