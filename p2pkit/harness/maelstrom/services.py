@@ -81,7 +81,7 @@ class SequentialStore:
 
 
 class LastWriteWinsStore:
-    """A store whose replicas answer at random, and converge as a key is used."""
+    """A store that answers from a random replica; they converge as a key is used."""
 
     def __init__(self, rng: Rng) -> None:
         self._rng, self._clock = rng, count(1)

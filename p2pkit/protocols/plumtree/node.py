@@ -5,9 +5,8 @@ flooding costs one per link and survives such failures. Eager and lazy links tog
 cost what the tree costs, and survive what flooding survives.
 Source: J. Leitao, J. Pereira, L. Rodrigues, "Epidemic Broadcast Trees", SRDS 2007.
 Differs: recent messages are announced to a new neighbor, as links may change while a
-message spreads. From the membership layer the trees need only the neighbors and
-up and down events. Their shared state is bounded: topics, messages
-seen, payloads cached for grafts, and missing messages.
+message spreads. The trees need only the neighbors and their up and down events. Their
+shared state is bounded: topics, and seen, cached and missing messages.
 Read first: the ``hyparview`` package, ``tree.py``.
 """
 

@@ -1,8 +1,7 @@
 """Gossipsub: full messages over a sparse mesh, and message ids to other peers.
 
-What it shows: a mesh of about d links per topic costs a constant number of copies in a
-network of any size; gossip recovers the messages that the mesh misses; scores keep
-well-behaved peers in the mesh.
+What it shows: a mesh of degree d per topic costs each node a constant number of copies
+at any network size; gossip recovers missed messages; scores favor well-behaved peers.
 Source: the libp2p specifications of gossipsub 1.0 ("mesh maintenance", "gossip
 emission", "message cache") and 1.1 (backoff, scores, limits on what a peer may announce
 and ask for). Left out: peer exchange on prune.

@@ -1,8 +1,7 @@
 """The fast path: the code of ``reed_solomon.py``, computed by Intel's ISA-L.
 
-Both give byte-identical fragments, so nodes with and without the library interoperate.
-ISA-L comes with pyeclib, in the extra ``fast``. If it is missing or does not support
-the code's parameters, ``reed_solomon.py`` is used.
+Both give identical fragments. ISA-L comes with pyeclib, in the extra ``fast``; if it is
+missing or does not support the code's parameters, ``reed_solomon.py`` is used.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ links alone. But a node that fails cuts off all below it until its children noti
 one tree leaves upload nothing; with several, a leaf of one is a parent in another.
 Source: M. Castro et al., "SplitStream", SOSP 2003, for stripes; V. Venkataraman, K.
 Yoshida, P. Francis, "Chunkyspread", ICNP 2006, for trees among random neighbors.
-Differs: full routes detect loops, not Bloom filters; children switch on their own.
+Differs: full routes replace Bloom filters against loops; children switch unprompted.
 Read next: ``source.py``.
 """
 

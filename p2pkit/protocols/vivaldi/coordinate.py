@@ -192,8 +192,8 @@ class VivaldiConfig(RoundsConfig, frozen=True, kw_only=True):
     dimensions : int
         Dimensions of the space, excluding the height; all nodes must agree.
     error_max : float
-        The initial and maximum error estimate of a node. It is
-        relative, so that 1 means wrong by as much as the round trip itself.
+        The initial and maximum error estimate of a node, relative to the round trip:
+        1 means wrong by as much as the round trip itself.
     cc, ce : float
         The fraction of the error by which one sample moves a node, and the sample's
         weight in the error estimate: the paper's c_c and c_e, both 0.25 (section 3.4).
