@@ -1,4 +1,4 @@
-"""The real carrier: host processes, each with some of the nodes, on real sockets."""
+"""The real backend: host processes that each run some nodes on real sockets."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ from p2pkit.faults import Link
 from p2pkit.net.node import is_numeric
 
 READY_S = 30.0
-"""How long host processes may take to be there; 64 take a second or two."""
+"""Timeout for host processes to start; 64 of them take a second or two."""
 PRELOAD = ["p2pkit.cluster.processes.host", "p2pkit.net", "p2pkit.observe"]
 SIGNAL_S = 10.0
-"""How long the supervisor may take to signal a process; it takes microseconds."""
+"""Timeout for the supervisor to signal a process; it needs microseconds."""
 STEP_S = 0.05
-"""Time between two looks at a condition, if nothing happens before."""
+"""Maximum interval between two checks of a condition."""
 MAX_WARNINGS = 100
 """Maximum number of distinct warnings shown; the hosts' log has all of them."""
 FLUSH_S = 1.0
@@ -37,12 +37,12 @@ FLUSH_S = 1.0
 
 
 class RealCarrier:
-    """Host processes, and the thread that speaks with them.
+    """The host processes of a cluster, and the controller thread that drives them.
 
-    `task`: what hosts are told. `hosts`: how many processes. `one_each`: whether each
-    process has one node. `launcher`: starts them. `folder`: a directory that only we
-    can enter. `on_gone`: called in the control thread with the number of a host that
-    has ended.
+    `task` is sent to every host. `hosts` is the number of processes, and `one_each`
+    says whether each runs a single node. `launcher` starts them. `folder` is a private
+    directory. `on_gone` is called in the control thread with the number of a host that
+    has exited.
     """
 
     def __init__(
@@ -59,7 +59,7 @@ class RealCarrier:
         self.turns = threading.RLock()
         self.let_go = 0
         self._task, self._on_gone = task, on_gone
-        # Wall time names the moment to other processes; the clock here never jumps.
+        # Other processes share the wall time; locally, use a monotonic clock.
         self.epoch_s, self._began_s = time.time(), time.monotonic()
         self._up: set[int] = set()
         self._paused: set[int] = set()
@@ -72,10 +72,10 @@ class RealCarrier:
         self._fleet = self._controller.fleet
 
     def open(self, on_record: Callable[[Record], None], on_news: OnNews) -> None:
-        """Start the hosts and wait until all are there.
+        """Start the hosts and wait until all are ready.
 
-        Raises `SpawnFailed` if one did not start. Raises `NetworkRefused` if they are
-        to have a private network, and the system does not give one.
+        Raises `SpawnFailed` if one did not start, and `NetworkRefused` if the system
+        denies a requested private network.
         """
         self._on_record, self._on_news = on_record, on_news
         module = self._task.protocol_class.__module__
@@ -87,7 +87,7 @@ class RealCarrier:
         self._start(list(range(self.hosts)), self._task)
 
     def begin(self, host: int, command: str, *args: Any) -> Future[Any]:
-        """Give a host a command; it fails at once if the host is gone."""
+        """Send a command to a host; the future fails at once if the host is dead."""
         return self._controller.begin(host, command, *args)
 
     def grow(self, hosts: int, task: Task) -> list[int]:
@@ -102,7 +102,7 @@ class RealCarrier:
         return time.monotonic() - self._began_s
 
     def advance(self, seconds: float) -> None:
-        """Wait; Ctrl-C ends the wait."""
+        """Sleep for `seconds`; Ctrl-C interrupts it."""
         time.sleep(seconds)
 
     def step(self) -> None:
@@ -111,7 +111,7 @@ class RealCarrier:
         self._news.wait(STEP_S)
 
     def deliver(self, messages: int, limit_s: float) -> None:
-        """Raise `ClusterError`: nobody holds real messages back."""
+        """Raise `ClusterError`: real messages cannot be delivered step by step."""
         reason = (
             "only virtual time goes message by message: make the cluster with "
             'carrier="virtual", or use advance(seconds)'
@@ -119,7 +119,7 @@ class RealCarrier:
         raise ClusterError(reason)
 
     def call_at(self, at_s: float, call: Callable[[], None]) -> threading.Timer:
-        """Make a call, in a thread of its own, when it is time."""
+        """Schedule `call` at `at_s`, in a timer thread."""
         timer = threading.Timer(max(0.0, at_s - self.now()), call)
         timer.daemon = True
         timer.start()
@@ -135,9 +135,9 @@ class RealCarrier:
         return "".join(printed)
 
     def signal(self, host: int, name: str) -> None:
-        """Do ``kill``, ``pause`` or ``resume`` to a host process.
+        """Apply ``kill``, ``pause`` or ``resume`` to a host process.
 
-        Returns when a killed process is gone.
+        After ``kill``, returns only once the process has exited.
         """
         if name == "pause":
             self._paused.add(host)
@@ -211,7 +211,7 @@ class RealCarrier:
         self._up.update(hosts)
 
     def _place(self, host: int) -> dict[str, Any]:
-        """Return when the run began by a host's clock, and if it leaves loopback."""
+        """Return a host's epoch by its own clock, and whether it may leave loopback."""
         if self._fleet is None:
             return {"epoch_s": self.epoch_s, "outside": False}
         machine = self._fleet.machine_of(host)
@@ -250,7 +250,7 @@ class RealCarrier:
         elif kind == "notes":
             if self._fleet is not None and (keep := self._fleet.on_notes):
                 keep(host, *value)
-        elif host in self._up:  # of one that is gone everything is known already
+        elif host in self._up:  # ignore late updates from a dead host
             self._on_news(telemetry.decode(value))
 
     def _gone(self, host: int) -> None:

@@ -82,7 +82,7 @@ class Controller:
         self.packer = Packer()
 
     def open(self, sys_path: list[str], preload: list[str]) -> Future[None]:
-        """Bind, open the launcher, and start the thread; its future is returned."""
+        """Bind, open the launcher, start the thread; return the launcher's future."""
         self._context: zmq.Context[Any] = zmq.Context()
         server_public, server_secret = make_keys()
         public, secret = make_keys()

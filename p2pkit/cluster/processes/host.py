@@ -1,4 +1,4 @@
-"""A host process: some nodes on one event loop, told what to do by the controller."""
+"""A host process: runs nodes on one event loop, under the controller's command."""
 
 from __future__ import annotations
 
@@ -37,23 +37,23 @@ from p2pkit.faults import Plan
 from p2pkit.net import Network
 
 ALONE_S = 5.0
-"""How long a host lives on when the control connection is gone."""
+"""How long a host keeps running after it has lost the control connection."""
 
 BATCH_S = 0.05
 """How long records are collected before they are sent."""
 
 WHILE_HELD = frozenset({"weigh", "tap", "tap_remotely", "untap"})
-"""Commands that a host obeys while it stands still, see `holding`."""
+"""Commands that a host executes while it is suspended for a capture."""
 
 MAX_PRINTED = 65_536
-"""Characters that nodes of a host may print between two batches of records."""
+"""Maximum characters that a host's nodes may print per batch of records."""
 MAX_RECORDS = 20_000
-"""Records that wait for the next batch at most; more are counted and let go."""
+"""Maximum records buffered per batch; further ones are counted and dropped."""
 
 
 def serve(handover: Handover, identity: bytes, life_line: int) -> None:
-    """Be a host until the controller is gone, which ends the file `life_line`."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is the controller's affair
+    """Run a host until the controller exits, which shows as EOF on `life_line`."""
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the controller handles Ctrl-C
     # A thread, so that a protocol that never returns cannot keep the process alive.
     threading.Thread(target=_end_with, args=[life_line], daemon=True).start()
     with patient_collector(), asyncio.Runner(loop_factory=_loop_factory()) as runner:
@@ -61,7 +61,7 @@ def serve(handover: Handover, identity: bytes, life_line: int) -> None:
 
 
 def main() -> None:
-    """Be a host that was spawned: stdin brings the handover, and is the life line."""
+    """Run a spawned host: stdin carries the handover, and its EOF means exit."""
     order = json.loads(sys.stdin.buffer.readline())
     handover = msgspec.convert(order["handover"], Handover)
     sys.path[:] = handover.sys_path
@@ -69,7 +69,7 @@ def main() -> None:
 
 
 class Host:
-    """The control connection of a host process, and what arrives on it."""
+    """A host process's end of the control connection, and its command handlers."""
 
     def __init__(self, handover: Handover, identity: bytes) -> None:
         self._context = zmq.Context()
@@ -100,7 +100,7 @@ class Host:
             protocol_class, config = unpack(setup["code"])
         except Exception as error:  # noqa: BLE001  # an import may raise anything
             self._send(pack_error(call, not_importable(error)))
-            await self._loop.create_future()  # until the controller ends us
+            await self._loop.create_future()  # until the controller kills us
             return
         plan = Plan(setup["rules"], setup["link"])
         network = Network(
@@ -126,8 +126,8 @@ class Host:
     ) -> None:
         """Call `on_frames` for each message on a ZeroMQ socket.
 
-        Its descriptor tells of changes only, and any use of the socket may consume
-        one: so read until nothing is left, and look again after each send.
+        Its descriptor is edge-triggered, and any use of the socket may consume an edge.
+        So read until the socket is empty, and check again after each send.
         """
 
         def pump() -> None:
@@ -155,7 +155,7 @@ class Host:
         elif command == "exit":
             os._exit(0)
         elif command == "release":
-            self._send(pack_reply("done", call, None))  # too late: it went on already
+            self._send(pack_reply("done", call, None))  # too late: already resumed
         elif command == "hold":
             self._hold(call)
         elif command == "flush":
@@ -166,7 +166,7 @@ class Host:
             self._obey(call, command, args)
 
     def _hold(self, call: int) -> None:
-        """Stand still, and obey what may be done meanwhile, until released."""
+        """Block the event loop until released, executing only `WHILE_HELD` commands."""
         self._send(pack_reply("done", call, None))
         deadline_s = self._loop.time() + HOLD_S
         later = []
@@ -195,9 +195,9 @@ class Host:
         operation.then(lambda done: self._reply(call, done))
 
     def _reply(self, call: int, operation: Operation[Any]) -> None:
-        self._send_records()  # so that who has the result also has its trace
+        self._send_records()  # so that the trace arrives before the result
         if operation.verb == "watch":
-            self._send_news(None)  # so that who watches begins with all of it
+            self._send_news(None)  # so that a watcher starts with the full state
             self._news_timer = self._news_timer or self._later()
         if operation.error is not None:
             self._send(pack_error(call, operation.error))
@@ -270,20 +270,20 @@ class Host:
 
 
 class Prints(io.TextIOBase):
-    """What nodes print, for whoever asks them: nobody would see it here."""
+    """Replaces stdout: buffers what nodes print, to forward it to the controller."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, send: Callable[[], None]):
         self._loop, self._send, self._text = loop, send, ""
 
     def write(self, text: str) -> int:
-        """Keep it for the next batch, up to a bound."""
-        if not self._text and text:  # maybe in a thread of the protocol's own
+        """Buffer the text for the next batch, up to `MAX_PRINTED` characters."""
+        if not self._text and text:  # may run in a thread that the protocol started
             self._loop.call_soon_threadsafe(self._loop.call_later, BATCH_S, self._send)
         self._text = (self._text + text)[:MAX_PRINTED]
         return len(text)
 
     def take(self) -> str:
-        """Return what waits, and forget it."""
+        """Return and clear the buffered text."""
         text, self._text = self._text, ""
         return text
 

@@ -1,6 +1,6 @@
-"""The keeper: a small process that starts one external program, and ends all of it.
+"""The keeper: a small process that starts one external program, and cleans up after it.
 
-It takes orders on a socket. When that closes, or its supervisor exits, it kills the
+It reads commands from a socket. When that closes, or its supervisor exits, it kills the
 program and every descendant, and exits. So nothing outlives the cluster, whichever of
 our processes is killed.
 
@@ -26,7 +26,7 @@ from typing import Any
 
 
 class Keeper:
-    """Starts a program when told what; then passes signals, and tells its end."""
+    """Starts a program on command, forwards signals to it, and reports its exit."""
 
     def __init__(self, channel: socket.socket, output: int) -> None:
         self.channel, self.output = channel, output
@@ -38,7 +38,7 @@ class Keeper:
             one.setblocking(False)
 
     def run(self) -> None:
-        """Serve until the program and all its offspring have ended, or are to end."""
+        """Serve until the program and its descendants have exited, or must die."""
         signal.set_wakeup_fd(self.wake.fileno(), warn_on_full_buffer=False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
         with selectors.DefaultSelector() as selector:
@@ -52,14 +52,14 @@ class Keeper:
                     self._read()
 
     def end(self) -> None:
-        """Kill whatever still runs, and tell how the program ended if it did so now."""
+        """Kill all remaining processes; report the program's exit if it was one."""
         if self.process is not None:
             end_all([self.process.pid] if self.process.returncode is None else [])
             if self.process.returncode is None:
                 self._tell({"ended": -signal.SIGKILL})
 
     def on_sigterm(self, *_: object) -> None:
-        """Note that the supervisor is gone, so that `run` returns."""
+        """Record that the supervisor has exited, so that `run` returns."""
         self.is_over = True
 
     def _read(self) -> None:
@@ -102,7 +102,7 @@ class Keeper:
             self.is_over = True
         else:
             self._tell({"pid": self.process.pid})
-        os.close(self.output)  # so that its end is seen when the program's is closed
+        os.close(self.output)  # so that readers see EOF when the program closes it
         if order["is_piped"]:
             os.close(0)
             os.close(1)
@@ -111,7 +111,7 @@ class Keeper:
         if self.process is not None and self.process.returncode is None:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(self.process.pid, number)
-        else:  # it has put itself in the background
+        else:  # the program has daemonized
             _signal_descendants(number)
 
     def _reap(self) -> None:
@@ -121,7 +121,7 @@ class Keeper:
             try:
                 pid, status = os.waitpid(-1, os.WNOHANG)
             except ChildProcessError:
-                self.is_over = True  # the program and all that it left behind
+                self.is_over = True  # the program and all its descendants have exited
                 return
             if pid == 0:
                 return
@@ -130,31 +130,31 @@ class Keeper:
                 self._tell({"ended": self.process.returncode})
 
     def _tell(self, event: dict[str, Any]) -> None:
-        with contextlib.suppress(OSError):  # who asked is gone, so we shall end too
+        with contextlib.suppress(OSError):  # the caller is gone, so we will exit too
             self.channel.sendall(json.dumps(event).encode() + b"\n")
 
 
 def _require_on_path(name: str, env: dict[str, str], cwd: str) -> None:
-    """Tell that a program is missing; exec would blame a closed folder of the path."""
+    """Raise if a program is not on PATH; exec may blame an unreadable folder."""
     places = (Path(cwd, folder, name) for folder in os.get_exec_path(env))
     if os.sep not in name and not any(map(os.path.exists, places)):
         raise FileNotFoundError(errno.ENOENT, "No such file on the PATH", name)
 
 
 def _begin(keeper: int) -> None:
-    """Do what is left to do in the process that becomes the program."""
+    """Prepare the child process, between fork and exec."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # as a shell would start it
     die_with_parent(keeper)
 
 
 def keep(channel: socket.socket, output: int, supervisor: int = 0) -> None:
-    """Be the keeper, in a new process; `supervisor` is the id of one that forked it."""
+    """Run the keeper in a new process; `supervisor` is the pid of its forker, or 0."""
     os.setsid()
     adopt_orphans()
     keeper = Keeper(channel, output)
     signal.signal(signal.SIGTERM, keeper.on_sigterm)
     if supervisor:
-        die_with_parent(supervisor, signal.SIGTERM)  # we have something to do first
+        die_with_parent(supervisor, signal.SIGTERM)  # not SIGKILL: we must clean up
     try:
         keeper.run()
     except BaseException:  # noqa: BLE001  # the log is all that is left of it
@@ -163,19 +163,19 @@ def keep(channel: socket.socket, output: int, supervisor: int = 0) -> None:
         keeper.end()
 
 
-# Processes that must not outlive the one that started them, nor what they started.
+# Ensuring that processes and their descendants do not outlive their parent.
 #
-# On Linux the kernel helps: a process may ask to be signaled when its parent dies, and
-# to become the parent of its descendants whose own parents die. Elsewhere a process's
-# group is all that can be ended.
+# On Linux the kernel helps: a process can ask for a signal when its parent dies, and
+# can become the subreaper of its orphaned descendants. Elsewhere only a process group
+# can be killed.
 
 _PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER = 1, 36  # <linux/prctl.h>
 
 
 def die_with_parent(parent: int, number: int = signal.SIGKILL) -> None:
-    """Ask to get this signal when `parent` dies, even while we are stopped.
+    """Request this signal when `parent` dies, even if this process is stopped.
 
-    Ends this process at once if `parent` is gone already.
+    Exits immediately if `parent` has already died.
     """
     if sys.platform == "linux":
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, number)
@@ -184,16 +184,16 @@ def die_with_parent(parent: int, number: int = signal.SIGKILL) -> None:
 
 
 def adopt_orphans() -> None:
-    """Become the parent of every descendant whose parent ends, until we end."""
+    """Become the subreaper: the new parent of every orphaned descendant."""
     if sys.platform == "linux":
         ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1)
 
 
 def end_all(known: Iterable[int]) -> None:
-    """Kill and reap our children, and theirs as they become ours, until none is left.
+    """Kill and reap all children, including adopted orphans, until none is left.
 
-    `known`: children not yet reaped, for where the system does not tell whose child is
-    whose; their groups are killed as well.
+    `known` lists unreaped children, for systems on which children cannot be enumerated;
+    their process groups are killed as well.
     """
     targets = set(known)
     for pid in targets:
@@ -227,7 +227,7 @@ def _children(parents: set[int]) -> set[int]:
     found = set()
     for name in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(OSError), open(f"/proc/{name}/stat", "rb") as file:
-            # A name in parentheses may hold anything; state and parent follow it.
+            # The name in parentheses may contain anything; state and parent follow it.
             if int(file.read().rpartition(b")")[2].split()[1]) in parents:
                 found.add(int(name))
     return found

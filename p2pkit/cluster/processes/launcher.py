@@ -1,4 +1,4 @@
-"""Launchers: how host processes come to be, and how we learn of their end."""
+"""Launchers: they start host processes and report their exit."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ from p2pkit.core.driver import command
 from p2pkit.net.node import open_socket
 
 Network = Literal["host", "private"]
-"""The machine's own network, or one that a cluster has to itself."""
+"""The machine's own network, or a private network namespace for one cluster."""
 
 T = TypeVar("T")
 
 END_S = 5.0
-"""How long the supervisor may take to end its hosts and itself."""
+"""Timeout for the supervisor to stop its hosts and exit."""
 
 
 class Death(NamedTuple):
-    """A host process has ended: which, in which of its lives, and how."""
+    """The exit of a host process: its number, its generation, and the cause."""
 
     host: int
     generation: int
@@ -42,20 +42,20 @@ class Death(NamedTuple):
 
 
 class Channel(NamedTuple):
-    """What leads to a keeper, and what its program will write."""
+    """The control socket of a keeper, and the descriptor of its program's output."""
 
     control: socket.socket
     output: int
 
 
 class Launcher(Protocol):
-    """Starts host processes somewhere; here, or on other machines."""
+    """Starts host processes, on this machine or on others."""
 
     def open(self, handover: Handover, log: Path) -> Future[None]:
-        """Get ready to launch; what hosts write to stderr goes to `log`.
+        """Prepare to launch hosts; their stderr goes to `log`.
 
-        The folder that holds `log` is removed if the controller dies before it can.
-        The future ends when hosts can be launched, or fails with what forbids it.
+        The folder of `log` is removed if the controller dies before removing it. The
+        future completes when hosts can be launched, or fails with the reason.
         """
         ...
 
@@ -64,34 +64,34 @@ class Launcher(Protocol):
         ...
 
     def signal(self, host: int, name: str) -> Future[None]:
-        """Do ``kill``, ``pause`` or ``resume`` to a host; the future ends when done."""
+        """Apply ``kill``, ``pause`` or ``resume`` to a host; return a future."""
         ...
 
     def open_socket(self, family: int, kind: int, proto: int) -> Future[socket.socket]:
-        """Open a socket where the hosts are; fails with what the system says."""
+        """Open a socket in the hosts' network; fails with the system's error."""
         ...
 
     def spawn(self) -> Future[Channel]:
-        """Start a keeper where the hosts are; it awaits what program to start."""
+        """Start a keeper next to the hosts; it waits for a program to start."""
         ...
 
     def fileno(self) -> int | None:
-        """Return what to poll for deaths; None if they must be asked for."""
+        """Return a descriptor that signals host exits; None if they need polling."""
         ...
 
     def deaths(self) -> list[Death] | None:
-        """Return the hosts that ended since the last call; None if all have."""
+        """Return the hosts that exited since the last call; None if all have."""
         ...
 
     def close(self) -> None:
-        """End every host and leave nothing behind."""
+        """Stop all hosts and release all resources."""
         ...
 
 
 def local_launcher(network: Network = "host") -> Launcher:
-    """Return the launcher of this machine: by fork where there is one.
+    """Return a launcher for this machine, using fork where available.
 
-    Raises `NetworkRefused` if a private network is asked for where there can be none.
+    Raises `NetworkRefused` if a private network is requested on a system without fork.
     """
     if hasattr(os, "fork"):
         return ForkLauncher(network)
@@ -101,17 +101,17 @@ def local_launcher(network: Network = "host") -> Launcher:
 
 
 class ForkLauncher:
-    """Hosts are forked by a supervisor process, and die with it.
+    """A launcher whose hosts are forked by a supervisor process, and die with it.
 
-    `network` ({"host", "private"}): where the supervisor takes them: the machine's
-    network, or one of their own.
+    `network` is "host" for the machine's network, or "private" for a new network
+    namespace.
     """
 
     def __init__(self, network: Network = "host") -> None:
         self.network = network
 
     def open(self, handover: Handover, log: Path) -> Future[None]:
-        """Start the supervisor; it prepares while we go on."""
+        """Start the supervisor, which then prepares in the background."""
         control, theirs = socket.socketpair()
         life_line, self._life = os.pipe()
         self._orders = Orders(control)
@@ -138,18 +138,18 @@ class ForkLauncher:
         self._orders.tell({"do": "launch", "hosts": list(hosts)})
 
     def signal(self, host: int, name: str) -> Future[None]:
-        # Once the supervisor is gone its hosts are, so nothing is left to be done.
+        # If the supervisor has exited, so have its hosts: that counts as success.
         return self._orders.ask({"do": name, "host": host}, lambda answer: None)
 
     def open_socket(self, family: int, kind: int, proto: int) -> Future[socket.socket]:
-        """Have the supervisor open a socket, and pass it over, if it is elsewhere."""
+        """Open a socket; in a private network, the supervisor opens and passes it."""
         if self.network == "host":
             return done(open_socket(family, kind, proto))
         order = {"do": "socket", "kind": [family, kind, proto]}
         return self._orders.ask(order, _socket)
 
     def spawn(self) -> Future[Channel]:
-        """Have the supervisor fork a keeper, and pass over what leads to it."""
+        """Have the supervisor fork a keeper, and pass back its descriptors."""
         return self._orders.ask({"do": "spawn"}, _channel)
 
     def fileno(self) -> int | None:
@@ -163,7 +163,7 @@ class ForkLauncher:
         return [Death(one["dead"], one["generation"], one["why"]) for one in events]
 
     def close(self) -> None:
-        """End every host and the supervisor; by force if it does not answer."""
+        """Stop all hosts and the supervisor; kill it if it does not exit in time."""
         self._orders.tell({"do": "end"})
         try:
             self._process.wait(END_S)
@@ -197,10 +197,10 @@ def _require_success(answer: Answer) -> None:
 
 
 class SpawnLauncher:
-    """Each host is a new interpreter: slower, and works where there is no fork."""
+    """A launcher that starts an interpreter per host: slower, but needs no fork."""
 
     def open(self, handover: Handover, log: Path) -> Future[None]:
-        """Remember what the hosts are to be told."""
+        """Store the startup information for the hosts."""
         self._handover, self._log = handover, log
         self._running: dict[tuple[int, int], subprocess.Popen[bytes]] = {}
         return done(None)
@@ -210,7 +210,7 @@ class SpawnLauncher:
             self._running[host, generation] = self._spawn(f"{host}.{generation}")
 
     def signal(self, host: int, name: str) -> Future[None]:
-        """Do ``kill``; to pause a process takes a system with signals."""
+        """Kill, pause or resume a host; the last two need POSIX signals."""
         for (owner, _), process in self._running.items():
             if owner == host and name == "kill":
                 process.kill()
@@ -220,11 +220,11 @@ class SpawnLauncher:
         return done(None)
 
     def open_socket(self, family: int, kind: int, proto: int) -> Future[socket.socket]:
-        """Open a socket here: there is one network alone."""
+        """Open a socket in this process, which shares the hosts' network."""
         return done(open_socket(family, kind, proto))
 
     def spawn(self) -> Future[Channel]:
-        """Raise `ClusterError`: nobody would end the program with its cluster."""
+        """Raise `ClusterError`: the program could outlive its cluster."""
         reason = (
             "spawning external programs requires fork (Linux or macOS): start "
             "the program yourself; it can join a cluster on this machine"
@@ -232,7 +232,7 @@ class SpawnLauncher:
         raise ClusterError(reason)
 
     def fileno(self) -> int | None:
-        """Return None: deaths must be asked for."""
+        """Return None: host exits must be polled."""
         return None
 
     def deaths(self) -> list[Death] | None:
@@ -263,14 +263,14 @@ class SpawnLauncher:
                 start_new_session=True,
             )
         order = {"handover": msgspec.to_builtins(self._handover), "identity": identity}
-        # The pipe stays open: its end is the host's life line.
+        # The pipe stays open: the host exits when it closes.
         _pipe(process).write(json.dumps(order).encode() + b"\n")
         _pipe(process).flush()
         return process
 
 
 def done(result: T) -> Future[T]:
-    """Return a future that has its result already."""
+    """Return a completed future."""
     future: Future[T] = Future()
     future.set_result(result)
     return future
@@ -282,19 +282,19 @@ def _pipe(process: subprocess.Popen[bytes]) -> IO[bytes]:
 
 
 MAX_FILES = 64
-"""Descriptors that may lie in the socket at once; each answer brings two at most."""
+"""Maximum descriptors received in one read; each reply carries at most two."""
 
 _CLOSED_BY_EXEC = getattr(socket, "MSG_CMSG_CLOEXEC", 0)
 
 
 class Answer(NamedTuple):
-    """What the supervisor said to an order, and the files that came with it."""
+    """The supervisor's reply to a command, and the descriptors passed with it."""
 
     said: dict[str, Any]
     files: list[int]
 
     def require(self) -> dict[str, Any]:
-        """Return what was said; raise `ControlLost` if nobody is there to say it."""
+        """Return the reply; raise `ControlLost` if the supervisor has exited."""
         if "gone" in self.said:
             reason = "the supervisor process has ended, and the cluster with it"
             raise ControlLost(reason)
@@ -302,24 +302,24 @@ class Answer(NamedTuple):
 
 
 class Orders:
-    """Gives orders from any thread; `hear` is for one thread alone."""
+    """Sends commands to the supervisor from any thread; only one may call `hear`."""
 
     def __init__(self, control: socket.socket) -> None:
         self._control = control
         self._buffer = b""
         self._files: deque[int] = deque()
         self._waiting: deque[Callable[[dict[str, Any]], None]] = deque()
-        self._turn = threading.Lock()  # answers come in the order of the orders
+        self._turn = threading.Lock()  # replies arrive in command order
         self._over = False
 
     def tell(self, order: dict[str, Any]) -> None:
-        with contextlib.suppress(OSError):  # its end is heard by `hear`
+        with contextlib.suppress(OSError):  # `hear` detects a closed socket
             self._control.sendall(json.dumps(order).encode() + b"\n")
 
     def ask(self, order: dict[str, Any], read: Callable[[Answer], T]) -> Future[T]:
-        """Give an order; the future has what `read` makes of the answer, or raises."""
+        """Send a command; the future gets the result or error of ``read(reply)``."""
         future: Future[T] = Future()
-        future.set_running_or_notify_cancel()  # what was ordered cannot be taken back
+        future.set_running_or_notify_cancel()  # a sent command cannot be canceled
 
         def settle(said: dict[str, Any]) -> None:
             files = [self._files.popleft() for _ in range(said.get("files", 0))]
@@ -337,16 +337,16 @@ class Orders:
         return future
 
     def hear(self) -> list[dict[str, Any]] | None:
-        """Read what has come: settle futures, return events; None at the end."""
+        """Read input, complete the futures, and return the events; None on EOF."""
         try:
-            # Descriptors come with the bytes of their own line, or before its end.
+            # Descriptors arrive no later than the end of their reply's line.
             data, files, _, _ = socket.recv_fds(
                 self._control, 1 << 16, MAX_FILES, _CLOSED_BY_EXEC
             )
         except OSError:
             data, files = b"", []
         for one in files:
-            os.set_inheritable(one, False)  # where no flag says so
+            os.set_inheritable(one, False)  # for systems without MSG_CMSG_CLOEXEC
             self._files.append(one)
         if not data:
             self._end()
@@ -361,12 +361,12 @@ class Orders:
         return events
 
     def close(self) -> None:
-        """Close the socket; who still waits for an answer is told so."""
+        """Close the socket, and complete pending commands as unanswered."""
         self._end()
         self._control.close()
 
     def fileno(self) -> int:
-        """Return what is readable when there is something to hear."""
+        """Return the descriptor of the control socket."""
         return self._control.fileno()
 
     def _end(self) -> None:

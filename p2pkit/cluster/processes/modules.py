@@ -55,7 +55,7 @@ class Modules:
         return self._by_value[name]
 
     def prefer_source(self) -> bool:
-        """Send as source what was to go by value; return whether there was any."""
+        """Switch by-value modules to source; return whether there were any."""
         names = [
             name
             for name, by_value in self._by_value.items()
@@ -154,7 +154,7 @@ def _read(module: ModuleType) -> Source:
 
 @lru_cache(maxsize=256)
 def _imports(text: str, package: str) -> list[str]:
-    """Return every name in the import statements of a source that may be a module."""
+    """Return every name in a source's import statements that may be a module."""
     names = []
     with suppress(SyntaxError):  # in the middle of an edit: `is_newer` reports that
         for node in ast.walk(ast.parse(text)):

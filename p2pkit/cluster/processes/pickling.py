@@ -115,7 +115,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         self._pending: list[Any] = []  # to be loaded after the value
 
     def pack(self, value: Any) -> bytes:
-        """Return the pickle of a value and all that it needs."""
+        """Return the pickle of a value and its dependencies."""
         self.dump(value)
         while self._pending:
             self.dump(self._pending.pop())
@@ -144,7 +144,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         return ""
 
     def reducer_override(self, value: Any) -> Any:
-        """Return how to rebuild `value`, or NotImplemented for the standard way."""
+        """Return how to rebuild `value`, or NotImplemented for default pickling."""
         if isinstance(value, ModuleType):
             return self._reduce_module(value)
         if isinstance(value, CodeType):

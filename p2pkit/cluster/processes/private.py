@@ -1,9 +1,9 @@
-"""A private network: a network namespace of our own, which takes no rights at all.
+"""A private network: a new network namespace, which needs no privileges.
 
-A process that has one thread may leave its user and network namespaces for new ones
-(Linux, about a millisecond). Inside there is one interface, its own loopback, and no
-way out; and there it may do what takes root elsewhere: sniff, forge a source address,
-set an MTU, filter. What it forks or starts is inside too. There is no way back.
+On Linux a single-threaded process can move into new user and network namespaces, in
+about a millisecond. Inside, the only interface is a loopback with no route out, and the
+process can do what otherwise needs root: sniff, spoof a source address, set an MTU,
+filter. Its children are inside too. The move cannot be undone.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from p2pkit.net.node import open_socket, refuse_if_switched_off
 UNSHARE, MAPS, RIGHTS = "new namespaces", "user map", "rights inside"
 
 UP, SIZE, OFFLOAD = "loopback up", "MTU", "offload off"
-"""The steps into a private network, in order: where it may be refused."""
+"""The steps of entering a private network, in order; each may be denied."""
 
 CLONE_NEWUSER, CLONE_NEWNET = 0x10000000, 0x40000000  # <linux/sched.h>
 _PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE = 47, 2  # <linux/prctl.h>
@@ -37,9 +37,9 @@ _SETTINGS = Path("/proc/sys")
 
 
 class NetworkRefused(TransportError):
-    """The system does not give us a private network, or not all that belongs to it.
+    """The system denied a private network, or one of its features.
 
-    `step`: what was tried when it refused. `number`: the system's error number.
+    `step` is the step that failed, and `number` its errno.
     """
 
     def __init__(self, step: str, number: int) -> None:
@@ -56,20 +56,20 @@ class NetworkRefused(TransportError):
 
 
 def enter_private_network() -> None:
-    """Leave this process's network for a new one; for good, and with one thread.
+    """Move this single-threaded process into a new network namespace, permanently.
 
-    Raises `NetworkRefused` if the system does not allow one of the steps. Some may have
-    been taken: the process is of no other use then than to say so.
+    Raises `NetworkRefused` if the system denies a step. Earlier steps may have taken
+    effect, so the process should then only report the error and exit.
     """
     user, group = os.geteuid(), os.getegid()
     with _step(UNSHARE):
         refuse_if_switched_off("namespaces")
         _unshare()
     with _step(MAPS):
-        # Each to itself: whoever is root inside is taken for root by programs that
-        # then try to become some other user, and there is none. It also keeps files,
-        # and what `id` says, as they were.
-        _write("setgroups", "deny")  # or the kernel takes no map of groups from us
+        # Map the ids to themselves, not to root: programs that run as root try to
+        # switch to another user, and there is none. This also keeps file ownership and
+        # the output of `id` unchanged.
+        _write("setgroups", "deny")  # required before writing gid_map
         _write("uid_map", f"{user} {user} 1")
         _write("gid_map", f"{group} {group} 1")
     with _step(RIGHTS):
@@ -102,10 +102,10 @@ def _write(name: str, text: str) -> None:
 
 
 def _keep_rights_over_exec() -> None:
-    """Let programs that we start keep our rights over this network.
+    """Let child programs keep our capabilities in this namespace.
 
-    We have all of them, but a program started by somebody who is not root loses what
-    is not *ambient*; and ambient may only become what is inheritable.
+    We have all of them, but a non-root process loses on exec those that are not
+    *ambient*, and only inheritable capabilities can be made ambient.
     """
     header = (ctypes.c_uint32 * 2)(_CAPABILITY_VERSION_3, 0)
     sets = (ctypes.c_uint32 * 6)()  # twice: effective, permitted, inheritable
@@ -118,14 +118,14 @@ def _keep_rights_over_exec() -> None:
 
 
 def call_libc(name: str, *arguments: object) -> None:
-    """Call a function of the C library that returns 0, or raise its error."""
+    """Call a libc function; raise `OSError` unless it returns 0."""
     if getattr(ctypes.CDLL(None, use_errno=True), name)(*arguments) != 0:
         number = ctypes.get_errno()
         raise OSError(number, os.strerror(number))
 
 
 def _advice(step: str, number: int) -> str:
-    """Say what to change; the settings are read for this alone, never to decide."""
+    """Return advice for a failure; sysctls are read only for this, never to decide."""
     if number == errno.ENOSYS:
         what = "It takes Linux"
     elif number == errno.ECHILD:
@@ -153,14 +153,14 @@ def _is(setting: str, value: str) -> bool:
         return False
 
 
-# The loopback interface of a network: up, with a real link's MTU, without offload.
+# Configuring the loopback interface: up, with Ethernet's MTU, without offload.
 #
-# On a machine's own loopback, packets of 64 KiB cross in one piece, so what headers
-# cost can hardly be seen. An Ethernet's MTU, and frames that leave as they are stored,
-# make 20 MB over TCP 16,389 frames instead of 385.
+# The host's loopback carries 64 KiB packets in one piece, which hides the header
+# overhead. With Ethernet's MTU and no segmentation offload, 20 MB over TCP take 16,389
+# frames instead of 385.
 
 MTU = 1500
-"""Bytes of an IP packet at most, as on Ethernet."""
+"""Maximum bytes of an IP packet, as on Ethernet."""
 
 _NAME = b"lo"
 _IFREQ_BYTES = 40  # sizeof(struct ifreq), where pointers have 8 bytes
@@ -169,19 +169,19 @@ _SIOCSIFMTU, _SIOCETHTOOL = 0x8922, 0x8946
 _IFF_UP = 1  # <linux/if.h>
 
 
-# <linux/ethtool.h>: what sets TSO and GSO, which cut large pieces on sending, and GRO,
-# which joins small ones on receiving.
+# <linux/ethtool.h>: the commands that set TSO and GSO, which segment on sending, and
+# GRO, which coalesces on receiving.
 _SET_OFFLOAD = (0x1F, 0x24, 0x2C)
 _SET_CHECKSUM_OFFLOAD = (0x15, 0x17)  # on receiving, and on sending
 
 
 def bring_up(probe: socket.socket) -> None:
-    """Bring the loopback up; takes the right to administer this network."""
+    """Bring the loopback interface up; requires `CAP_NET_ADMIN`."""
     _ask(probe, _SIOCSIFFLAGS, struct.pack("H", _flags(probe) | _IFF_UP))
 
 
 def set_mtu(probe: socket.socket, mtu: int) -> None:
-    """Set how many bytes an IP packet may have; takes the same right."""
+    """Set the loopback's MTU in bytes; requires `CAP_NET_ADMIN`."""
     _ask(probe, _SIOCSIFMTU, struct.pack("i", mtu))
 
 
@@ -208,19 +208,19 @@ def _ask(
     return fcntl.ioctl(probe, request, data)
 
 
-# Whether this machine gives a cluster a private network, and sockets inside it.
+# Probing whether this machine allows a private network, and raw sockets inside it.
 
 CHILD, PACKETS, RAW = "child process", "packet socket", "raw socket"
-"""Steps beside those into it: what tries them, and what a private network is for."""
+"""Further steps of the probe: starting the child, and opening each socket type."""
 
 PROBE_S = 20.0
-"""How long the probe may take; it takes about 0.2 s."""
+"""Timeout of the probe, which takes about 0.2 s."""
 
 
 def why_no_private_network() -> NetworkRefused | None:
-    """Try all of it in a child: return where it was refused, None if nowhere.
+    """Try a private network in a child process; return the error, or None.
 
-    It is tried and not looked up: what a setting means differs between systems.
+    This probes instead of reading sysctls, whose meaning differs between systems.
     """
     if sys.platform != "linux":
         return NetworkRefused(UNSHARE, errno.ENOSYS)
@@ -238,7 +238,7 @@ def why_no_private_network() -> NetworkRefused | None:
 
 
 def main() -> None:
-    """Go in, try what the room is for, and say as JSON what was refused."""
+    """Run the probe: enter a private network, open sockets, print failures as JSON."""
     said = {}
     try:
         enter_private_network()
@@ -261,7 +261,7 @@ def _try_sockets() -> None:
 
 
 def socket_refused(family: int, error: OSError) -> TransportError:
-    """Return the sentence for a socket that the system does not give."""
+    """Return the error for a socket that the system denied."""
     packets = family == getattr(socket, "AF_PACKET", None)
     what = "packet socket" if packets else "socket"
     sentence = f"no {what} here: {error.strerror or error}"

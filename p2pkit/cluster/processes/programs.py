@@ -1,4 +1,4 @@
-"""The foreign programs of one cluster."""
+"""The external programs that run in one cluster's network."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ from p2pkit.cluster.processes.launcher import Launcher
 from p2pkit.core import ClusterError, RequestTimeout, SpawnFailed
 
 ANSWER_S = 10.0
-"""How long the supervisor may take to fork, or to open a socket: milliseconds."""
+"""Timeout for the supervisor to fork or open a socket; it needs milliseconds."""
 
 MAX_PROGRAMS = 256
-"""How many may run at once; each has a thread and three descriptors here."""
+"""Maximum programs at once; each takes a thread and three descriptors here."""
 
 
 class Programs:
-    """Starts foreign programs, and ends those that still run."""
+    """Starts external programs, and kills the remaining ones on `close`."""
 
     def __init__(self, launcher: Launcher) -> None:
         self._launcher = launcher
@@ -37,7 +37,7 @@ class Programs:
     def start(
         self, argv: Sequence[str], env: Mapping[str, str] | None, cwd: str
     ) -> Spawned:
-        """Start one where the nodes are, see `Cluster.spawn`."""
+        """Start a program in the nodes' network, see `Cluster.spawn`."""
         self._running = [one for one in self._running if not one.is_gone]
         if len(self._running) >= MAX_PROGRAMS:
             reason = f"{MAX_PROGRAMS} programs run in this cluster already: end some"
@@ -53,7 +53,7 @@ class Programs:
         return spawned
 
     def close(self) -> None:
-        """End all of them, and wait until they are gone."""
+        """Kill all programs, and wait until they have exited."""
         for one in self._running:
             one.kill()  # all at once; then wait
         for one in self._running:
@@ -61,27 +61,27 @@ class Programs:
         self._running = []
 
 
-# A program that nobody here wrote, started inside a cluster's network.
+# An external program, started inside a cluster's network.
 
 START_S = 10.0
-"""How long a program may take to be started; not until it is of use."""
+"""Timeout for starting a program's process; it may need longer to be ready."""
 
 END_S = 5.0
-"""How long ``with`` gives a program to end by itself, once told."""
+"""How long ``with`` waits for a program to exit after SIGTERM."""
 
 TAIL_LINES = 12
-"""Lines of output that go into an error."""
+"""Lines of output to include in an error message."""
 
 
 class Spawned:
-    """A running program; `Cluster.spawn` makes it, and it ends with its cluster.
+    """A running external program; created by `Cluster.spawn`, killed with its cluster.
 
-    Its stdout and stderr come as one; its stdin is empty. Leaving a ``with`` ends it.
+    Its stdout and stderr are merged, and its stdin is empty. Leaving a ``with`` stops
+    it.
 
-    `channel`: leads to its keeper. `output`: descriptor of what it writes. `argv`: the
-    program and its arguments. `env`: its environment. `cwd`: the folder that it runs
-    in. `process`: its keeper, if that is our child; see `start_program`. Raises
-    `SpawnFailed` if it cannot be started; the sentence says why.
+    `channel` connects to its keeper, and `output` is the descriptor of its output.
+    `argv`, `env` and `cwd` are as in `subprocess.Popen`. `process` is the keeper if
+    that is our child, see `start_program`. Raises `SpawnFailed` if it cannot start.
     """
 
     def __init__(
@@ -103,7 +103,7 @@ class Spawned:
         self._returncode: int | None = None
         self._failure = ""
         self._changed = threading.Condition()
-        # The answer to this is heard by the thread, as everything else.
+        # The reader thread handles the reply, like all other input.
         order = {"argv": list(argv), "env": dict(env), "cwd": cwd}
         self._tell(order | {"is_piped": self.stdin is not None})
         self._thread = threading.Thread(
@@ -119,7 +119,7 @@ class Spawned:
 
     @property
     def is_gone(self) -> bool:
-        """Whether all that it started has ended as well."""
+        """Whether the program and all its descendants have exited."""
         return not self._thread.is_alive()
 
     def poll(self) -> int | None:
@@ -127,9 +127,9 @@ class Spawned:
         return self._returncode
 
     def wait(self, timeout_s: float | None = None) -> int:
-        """Wait until it has ended, and return its exit status.
+        """Wait until the program exits, and return its exit status.
 
-        Raises `RequestTimeout` if it has not in time; it still runs then.
+        Raises `RequestTimeout` on timeout; the program then keeps running.
         """
         if not self._until(lambda: self._returncode is not None, timeout_s):
             reason = f"{self.argv[0]} has not ended after {timeout_s:g} s{self._tail()}"
@@ -138,11 +138,11 @@ class Spawned:
         return self._returncode
 
     def terminate(self) -> None:
-        """Ask it, and what it started as its group, to end: SIGTERM."""
+        """Send SIGTERM to the program's process group."""
         self._tell({"signal": int(signal.SIGTERM)})
 
     def kill(self) -> None:
-        """End it, and whatever it has started, at once."""
+        """Kill the program and all its descendants."""
         self._tell({"signal": int(signal.SIGKILL)})
 
     def pause(self) -> None:
@@ -154,22 +154,22 @@ class Spawned:
         self._signal_all(signal.SIGCONT)
 
     def take_lines(self) -> list[str]:
-        """Return the lines of `lines`, and remove them from there."""
+        """Return the buffered output lines, and clear the buffer."""
         with self._changed:
             lines = list(self._written.lines)
             self._written.lines.clear()
         return lines
 
     def lines(self) -> list[str]:
-        """Return what it has written, the last 10,000 lines, ends of line cut off."""
+        """Return the last 10,000 lines of output, without line endings."""
         with self._changed:
             return list(self._written.lines)
 
     def wait_line(self, text: str, timeout_s: float = START_S) -> str:
-        """Wait until it has written a line that holds `text`; return the first one.
+        """Wait for an output line that contains `text`, and return the first one.
 
-        Raises `RequestTimeout` if there is none in time. Raises `ClusterError` if it
-        has ended without one.
+        Raises `RequestTimeout` on timeout, and `ClusterError` if the program exits
+        without writing such a line.
         """
         found: list[str] = []
 
@@ -186,7 +186,7 @@ class Spawned:
         return found[0]
 
     def close(self) -> None:
-        """End it, and whatever it has started, and wait until all is gone."""
+        """Kill the program and its descendants, and wait until they have exited."""
         self.kill()
         self._thread.join(END_S)
         for pipe in filter(None, (self.stdin, self.stdout)):
@@ -222,11 +222,11 @@ class Spawned:
         return "\n".join(["; it wrote:", *lines]) if lines else ""
 
     def _tell(self, order: dict[str, Any]) -> None:
-        with contextlib.suppress(OSError):  # its keeper has ended, and it as well
+        with contextlib.suppress(OSError):  # the keeper and the program have exited
             self._channel.sendall(json.dumps(order).encode() + b"\n")
 
     def _listen(self) -> None:
-        """Hear program and keeper until the keeper is gone; in a thread."""
+        """Read from the program and its keeper, in a thread, until the keeper exits."""
         with selectors.DefaultSelector() as selector:
             selector.register(self._written, selectors.EVENT_READ, self._written.read)
             selector.register(self._channel, selectors.EVENT_READ, self._hear)
@@ -244,7 +244,7 @@ class Spawned:
             self._process.wait()
 
     def _hear(self) -> bool:
-        """Hear the keeper; False when it is gone."""
+        """Read the keeper's events; return False on EOF."""
         try:
             data = self._channel.recv(1 << 16)
         except OSError:
@@ -257,13 +257,13 @@ class Spawned:
             if "ended" in event:
                 self._end(event["ended"])
         if not data:
-            # A keeper ends last, unless it was killed, and then it took the program
-            # along; what that started may still hold the output, and is not heard.
+            # A keeper exits last unless it was killed, which also kills the program.
+            # Descendants may still hold the output pipe; they are no longer read.
             self._end(-signal.SIGKILL if self._returncode is None else self._returncode)
         return bool(data)
 
     def _end(self, returncode: int) -> None:
-        self._written.drain()  # all that it wrote lies in the pipe by now
+        self._written.drain()  # all of its output is in the pipe by now
         self._returncode = returncode
 
 
@@ -306,38 +306,35 @@ def start_program(
     return Spawned(ours, output, argv, env, cwd, process)
 
 
-# What a foreign program has written: the last lines of it.
+# Buffering the most recent output of an external program.
 
 MAX_LINES = 10_000
-"""Lines that are kept: the last ones."""
+"""Maximum lines kept; older ones are dropped."""
 
 MAX_LINE_BYTES = 10_000
-"""A longer line is kept in pieces."""
+"""Maximum line length; a longer line is split."""
 
 READ_BYTES = 1 << 16
 
 PIPE_BYTES = 1 << 20
-"""What a pipe may hold at most, see ``fs.pipe-max-size``; 64 KiB unless asked for."""
+"""Maximum capacity of a pipe, see ``fs.pipe-max-size``; the default is 64 KiB."""
 
 
 class Written:
-    """Reads one end of a pipe, without ever waiting.
-
-    `pipe`: the descriptor to read.
-    """
+    """A non-blocking line reader for the descriptor `pipe`."""
 
     def __init__(self, pipe: int) -> None:
         self.lines: deque[str] = deque(maxlen=MAX_LINES)
-        self.is_complete = False  # whether nobody can write any more
+        self.is_complete = False  # whether all writers have closed the pipe
         self._pipe, self._part = pipe, b""
         os.set_blocking(pipe, False)
 
     def fileno(self) -> int:
-        """Return what is readable when there is something to read."""
+        """Return the descriptor of the pipe."""
         return self._pipe
 
     def read(self) -> bool:
-        """Read some of it; False when there will be no more."""
+        """Read one chunk; return False on EOF."""
         try:
             data = os.read(self._pipe, READ_BYTES)
         except BlockingIOError:
@@ -351,7 +348,7 @@ class Written:
         return bool(data)
 
     def drain(self) -> None:
-        """Read what lies in the pipe by now; others may go on writing to it."""
+        """Read what is in the pipe now; other processes may keep writing to it."""
         for _ in range(PIPE_BYTES // READ_BYTES):
             if self.is_complete or not select.select([self], [], [], 0)[0]:
                 return
@@ -362,7 +359,7 @@ class Written:
         os.close(self._pipe)
 
     def _keep_pieces(self, line: bytes) -> bytes:
-        """Keep what is too long for a line in pieces; return what is left."""
+        """Store full-length chunks of an overlong line; return the remainder."""
         while len(line) > MAX_LINE_BYTES:
             self._keep(line[:MAX_LINE_BYTES])
             line = line[MAX_LINE_BYTES:]

@@ -13,12 +13,12 @@ HEARTBEAT_MS = 2_000
 """Time between two heartbeats on a control connection."""
 
 SILENCE_MS = 30_000
-"""How long a control connection may be silent. A host sees its controller's death at
-once on its life line; this is for a connection that hangs, and long enough that a
-controller stopped in a debugger keeps its cluster."""
+"""Heartbeat timeout of a control connection. A host detects its controller's death at
+once through a pipe; this covers a hung connection, and is long enough that a controller
+stopped in a debugger keeps its cluster."""
 
 MAX_IN_FLIGHT = 100_000
-"""Calls that may wait for their reply; also the bound of each control socket."""
+"""Maximum calls awaiting a reply; also each control socket's high-water mark."""
 
 
 def make_keys() -> tuple[str, str]:
@@ -66,7 +66,7 @@ class DoorKeeper:
         self.socket.bind("inproc://zeromq.zap.01")
 
     def answer(self) -> None:
-        """Answer one request that has arrived."""
+        """Answer one pending authentication request."""
         frames = self.socket.recv_multipart()
         good = frames[5:] == [b"CURVE", self._allowed]
         status = [b"200", b"OK"] if good else [b"400", b"this key is not ours"]

@@ -1,14 +1,14 @@
-"""The supervisor: a small process with one thread that forks the host processes.
+"""The supervisor: a small single-threaded process that forks the host processes.
 
-A notebook's kernel has threads, so it must not fork; and a new interpreter for each
-host would cost 80 ms apiece. So the kernel starts this process, it imports what hosts
-need, and then forks them in a few milliseconds each. It reaps them and reports each
-end at once. When its controller is gone it kills them all and ends.
+A notebook's kernel has threads, so it must not fork, and a new interpreter would cost
+80 ms per host. So the kernel starts this process, which imports what hosts need and
+then forks each in a few milliseconds. It reaps them and reports each exit at once. When
+its controller exits, it kills them all and exits too.
 
-It may move into a private network before it forks anything: then hosts, foreign
-programs and the sockets that it opens for others are all inside.
+It may enter a private network before it forks anything; the hosts, external programs
+and the sockets that it opens on request are then all inside.
 
-The controller talks to it in lines of JSON on the socket that is its stdin, see
+The controller sends it JSON lines on the socket that is its stdin, see
 `launcher.Orders`.
 """
 
@@ -41,8 +41,8 @@ from p2pkit.core.driver import CLUSTER_FOLDER
 from p2pkit.net.node import open_socket
 
 LOOK_S = 1.0
-"""Time between two looks whether our parent still lives, in case some other process
-has inherited the far end of our control socket and keeps it open."""
+"""Interval for checking that the parent is alive, in case another process has inherited
+the other end of the control socket and keeps it open."""
 
 SIGNALS = {"kill": "SIGKILL", "pause": "SIGSTOP", "resume": "SIGCONT"}
 
@@ -54,7 +54,7 @@ class Supervisor:
         self.control = control
         self.parent = os.getppid()
         self.pids: dict[int, tuple[int, int]] = {}  # pid -> host, generation
-        self.keepers: set[int] = set()  # pids, each with a foreign program
+        self.keepers: set[int] = set()  # pids, one per external program
         self.buffer = b""
         self.wake, self.woken = socket.socketpair()
         self.wake.setblocking(False)
@@ -65,7 +65,7 @@ class Supervisor:
         self.was_told = False
 
     def run(self) -> None:
-        """Serve until the controller says so, or is gone."""
+        """Serve until the controller says to end, or exits."""
         signal.set_wakeup_fd(self.wake.fileno(), warn_on_full_buffer=False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
         with selectors.DefaultSelector() as selector:
@@ -79,7 +79,7 @@ class Supervisor:
                     return
 
     def end(self) -> None:
-        """End all that came of us, and tidy up for a dead controller."""
+        """Kill all descendants, and remove the folder if the controller died."""
         end_all({*self.pids, *self.keepers})
         if self.folder and not self.was_told:
             shutil.rmtree(self.folder, ignore_errors=True)
@@ -110,7 +110,7 @@ class Supervisor:
     def _prepare(self, order: dict[str, Any]) -> None:
         self.handover = msgspec.convert(order["handover"], Handover)
         self.life_line, self.folder = order["life_line"], order["folder"]
-        os.set_inheritable(self.life_line, False)  # forked hosts have it all the same
+        os.set_inheritable(self.life_line, False)  # forked hosts still inherit it
         os.environ[CLUSTER_FOLDER] = self.folder
         sys.path[:] = self.handover.sys_path
         # Loading numpy starts threads, and a process with threads gets no namespace.
@@ -121,7 +121,7 @@ class Supervisor:
         gc.freeze()  # so that a host's collector does not touch, and copy, our pages
         said = {}
         if order["network"] == "private":
-            # Last: inside, root may not read what others keep to themselves.
+            # Last, because inside even root cannot read other users' private files.
             try:
                 enter_private_network()
             except NetworkRefused as error:
@@ -136,7 +136,7 @@ class Supervisor:
             self._answer({"errno": error.errno or errno.EIO})
 
     def _spawn(self) -> None:
-        """Fork a keeper; what to start, the controller tells it directly."""
+        """Fork a keeper; the controller sends it the program to start directly."""
         us = os.getpid()
         try:
             ours, theirs = socket.socketpair()
@@ -168,7 +168,7 @@ class Supervisor:
         serve(self.handover, f"{host}.{generation}".encode(), self.life_line)
 
     def _become(self, life: Callable[[], None], *others: socket.socket) -> NoReturn:
-        """Turn the process just forked into something else; does not return."""
+        """Run a function in the newly forked child, then exit."""
         status = 1
         try:
             signal.set_wakeup_fd(-1)
@@ -187,7 +187,7 @@ class Supervisor:
         for pid in [one for one, (owner, _) in self.pids.items() if owner == host]:
             os.kill(pid, number)
             if number == signal.SIGSTOP:
-                self._heed(*os.waitpid(pid, os.WUNTRACED))  # until it stands still
+                self._heed(*os.waitpid(pid, os.WUNTRACED))  # wait until it has stopped
         self._answer({})
 
     def _reap(self) -> None:
@@ -204,7 +204,7 @@ class Supervisor:
         if os.WIFSTOPPED(status):
             return
         self.keepers.discard(pid)
-        if pid in self.pids:  # not a keeper, nor what it could not end
+        if pid in self.pids:  # not a keeper or an adopted orphan
             host, generation = self.pids.pop(pid)
             why = _how_it_ended(os.waitstatus_to_exitcode(status))
             self._tell({"dead": host, "generation": generation, "why": why})
@@ -212,7 +212,7 @@ class Supervisor:
     def _answer(self, said: dict[str, Any], files: Sequence[int] = ()) -> None:
         line = msgspec.json.encode({"answer": said | {"files": len(files)}}) + b"\n"
         if files:
-            # A blocking stream takes all of a short line, and the files with it.
+            # A blocking socket sends a short line whole, with its descriptors.
             socket.send_fds(self.control, [line], files)
         else:
             self.control.sendall(line)
@@ -241,15 +241,15 @@ def _how_it_ended(code: int) -> str:
 
 
 FILE_LIMITS = (65_536, 10_240)
-"""Open files to ask for where as many as allowed is refused; macOS takes the second."""
+"""Fallback open-file limits if the hard limit is rejected; macOS takes the second."""
 
 
 def raise_file_limit() -> None:
-    """Allow this process, and what it forks, as many open files as it may have."""
+    """Raise the open-file limit of this process and its children to the maximum."""
     import resource
 
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    for most in (hard, *FILE_LIMITS):  # macOS refuses "unlimited", which it offers
+    for most in (hard, *FILE_LIMITS):  # macOS reports "unlimited" but rejects it
         if most != hard and most <= soft:
             return
         with contextlib.suppress(ValueError, OSError):
@@ -263,13 +263,13 @@ def main() -> None:
     null = os.open(os.devnull, os.O_RDONLY)
     os.dup2(null, 0)
     os.close(null)
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is the controller's affair
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the controller handles Ctrl-C
     raise_file_limit()
-    adopt_orphans()  # also what nodes have started and left behind
+    adopt_orphans()  # including processes that nodes started
     supervisor = Supervisor(control)
     try:
         supervisor.run()
     except OSError:
-        pass  # the controller went away while we told it something
+        pass  # the controller exited during a write
     finally:
         supervisor.end()

@@ -19,7 +19,7 @@ from p2pkit.core import ClusterError, Event, Record
 class Handover(msgspec.Struct, frozen=True):
     """What a host process needs to start; sent on a private channel."""
 
-    endpoint: str  # where the controller listens, as ZeroMQ names it
+    endpoint: str  # the controller's ZeroMQ endpoint
     # CURVE keys in Z85: the controller's public one, and the pair of the hosts
     server_key: str
     public_key: str
@@ -30,7 +30,7 @@ class Handover(msgspec.Struct, frozen=True):
 
 
 def pack_reply(kind: str, number: int, value: Any) -> bytes:
-    """Pack a host's message; its value is pickled apart, so a bad one fails alone."""
+    """Pack a host's message; the value is pickled separately to isolate failures."""
     return pickle.dumps((kind, number, pack_back(value)), protocol=5)
 
 
@@ -38,7 +38,7 @@ def pack_error(call: int, error: BaseException) -> bytes:
     """Pack a failed call; an error that cannot be pickled is sent as text."""
     try:
         data = pack_reply("failed", call, error)
-        unpack(unpack(data)[2])  # some errors pickle well and cannot be made again
+        unpack(unpack(data)[2])  # some errors pickle but cannot be unpickled
     except Exception:  # noqa: BLE001  # whatever a student's error class raises
         sentence = ClusterError(f"{type(error).__name__}: {error}")
         data = pack_reply("failed", call, sentence)
@@ -46,14 +46,14 @@ def pack_error(call: int, error: BaseException) -> bytes:
 
 
 class NotSent(Event, frozen=True):
-    """Stands in a trace for an event that could not leave its host process."""
+    """A trace placeholder for an event that its host process could not pickle."""
 
     event: str  # the event's class
-    why: str  # what became of it, and what to do, as a sentence
+    why: str  # the error message, with the remedy
 
 
 def pack_records(let_go: int, records: list[Record]) -> bytes:
-    """Pack what nodes reported; an event that cannot be sent goes as `NotSent`."""
+    """Pack records; an event that cannot be pickled is replaced by `NotSent`."""
     try:
         return pack_reply("records", let_go, records)
     except Exception:  # noqa: BLE001  # pickling may raise anything
@@ -75,7 +75,7 @@ def _sendable(record: Record) -> Record:
 
 
 def pack_news(news: bytes) -> bytes:
-    """Pack what changed at a host's nodes, see `cluster.news`."""
+    """Pack an update of a host's nodes, see `cluster.live.telemetry`."""
     return pack_reply("news", 0, news)
 
 

@@ -1,5 +1,5 @@
-"""Routers in a cluster.
+"""NAT routers in a cluster.
 
-``layout`` says who is behind which, ``namespaces`` has Linux build them, and
-``routers`` is what ``cluster.routers`` offers.
+``layout`` assigns nodes to NATs, ``namespaces`` builds the NATs on Linux, and
+``routers`` implements ``cluster.routers``.
 """

@@ -1,4 +1,4 @@
-"""Who is behind which router, and at which addresses."""
+"""The assignment of nodes to NATs, and their addresses."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from p2pkit.protocols.traversal import TraversalConfig
 
 PUBLIC = "198.18"
-"""The cluster's Internet: a /16 that is set aside for tests (RFC 2544)."""
+"""The cluster's public network: a /16 reserved for benchmarks (RFC 2544)."""
 
 MAX_AT_HOME, RENDEZVOUS_NODES = 250, 128
 
@@ -40,7 +40,7 @@ class Router(NamedTuple):
 
 
 Placement = Mapping[str, float | Iterable[int]] | Iterable[Router] | Router
-"""Routers; or by kind the nodes that have one each, or their share of all nodes."""
+"""Routers; or by kind, the nodes (a list or a fraction) that get one router each."""
 
 
 class Layout(Addresses):
@@ -61,14 +61,14 @@ class Layout(Addresses):
             reason = "routers need an address for each node: leave out addresses="
             raise ClusterError(reason)
         self.homes: list[Home] = []
-        self.places: dict[int, tuple[int, Address]] = {}  # by node: home, address
+        self.places: dict[int, tuple[int, Address]] = {}  # by node: NAT index, address
         for router in _routers(wanted, options.nodes):
             self._add(router, options.nodes)
         self.public = [self.of(i) for i in range(options.nodes) if i not in self.places]
         self.traversal = _traversal(traversal, self.public)
 
     def of(self, index: int, ahead: int = 0) -> Address:
-        """Return where a node listens."""
+        """Return the listening address of a node."""
         if index in self.places:
             return self.places[index][1]
         host, port = super().of(index)
@@ -76,19 +76,19 @@ class Layout(Addresses):
 
     @property
     def network(self) -> str:
-        """Where public nodes and the outsides of routers are."""
+        """The network of the public nodes and of the NATs' public addresses."""
         return f"{PUBLIC}.0.0/16"
 
     @property
     def facts(self) -> dict[str, Any]:
-        """What a run folder notes, so that the run can be repeated."""
+        """The settings that a run folder records, so that the run can be repeated."""
         routers = [home._asdict() for home in self.homes]
         return {"routers": routers, "traversal": msgspec.to_builtins(self.traversal)}
 
     def of_attackers(
         self, count: int, machines: int, honest: int, before: int
     ) -> list[Address]:
-        """Raise `ClusterError`: what holds attackers back knows no routers."""
+        """Raise `ClusterError`: attacker confinement does not support NATs."""
         reason = "attackers do not run among routers: make a cluster without routers="
         raise ClusterError(reason)
 
@@ -117,7 +117,7 @@ class Layout(Addresses):
 
 
 def _traversal(wanted: Any, public: list[Address]) -> TraversalConfig | None:
-    """Return the settings of the layer below the protocol; None for no layer."""
+    """Return the settings of the NAT traversal layer; None if it is disabled."""
     from p2pkit.protocols.traversal import TraversalConfig
 
     if wanted is False:
@@ -149,7 +149,7 @@ def _routers(wanted: Any, size: int) -> list[Router]:
 
 
 def _one_each(wanted: Mapping[str, Any], size: int) -> Iterator[Router]:
-    """Yield a router a node; shares are taken from the last nodes that have none."""
+    """Yield one router per node; fractions take the last nodes that have none."""
     free = dict.fromkeys(range(size))
     shares = {k: v for k, v in wanted.items() if not isinstance(v, Iterable)}
     for kind in [one for one in wanted if one not in shares]:

@@ -1,11 +1,11 @@
-"""Real routers: Linux's own NAT, in network namespaces that take no rights.
+"""Real routers: Linux's NAT, in network namespaces that need no privileges.
 
 Each router is two new namespaces beside the cluster's private network::
 
     home: 10.0.4.2 -- lan [ router: nftables ] wan: 198.18.4.1 -- the private network
 
-One process inside that network makes them and holds them open; they end with it. Hosts
-step into a home only to make a socket, which stays there.
+One process inside that network creates them and keeps them open until it exits. Hosts
+enter a home namespace only to create a socket, which stays there.
 """
 
 from __future__ import annotations
@@ -39,14 +39,14 @@ PROBE = "--probe"
 PACKAGES = {"ip": "iproute2", "nft": "nftables", "nsenter": "util-linux"}
 
 LINK = "address 02:00:00:00:00:01 arp off up"
-"""Both ends of a cable have one hardware address and need no ARP, whose table all
-namespaces share, with room for 1,024 entries on most machines."""
+"""Both ends of a veth pair share a MAC address and need no ARP. All namespaces share
+the ARP table, which holds only 1,024 entries on most machines."""
 
 GATEWAY = "198.19.0.1"
-"""What routers send to; without ARP nobody needs to have this address."""
+"""The routers' next hop; without ARP, no interface needs to have this address."""
 
 AT_ONCE = 8
-"""Routers that are built at a time: most of it is waiting for the kernel."""
+"""Routers built concurrently; most of the time is spent waiting for the kernel."""
 
 RULES = """
 table ip router {{
@@ -79,7 +79,7 @@ LET_IN = {
         'iifname "wan" udp dport . ip saddr @called dnat to udp dport map @hosts'
     ),
 }
-"""Whom a router lets in besides answers, which conntrack lets in at all of them."""
+"""Inbound rules by NAT kind, beyond the replies that conntrack always admits."""
 
 
 def rules(home: Home) -> str:
@@ -117,7 +117,7 @@ def why_no_routers() -> str:
 
 @contextmanager
 def entered(namespace: str) -> Iterator[None]:
-    """Have this thread make its sockets, and start its programs, in a namespace."""
+    """Switch this thread to a network namespace inside the ``with`` block."""
     with ExitStack() as stack:
         try:
             back = stack.enter_context(open(HERE, "rb"))
@@ -131,7 +131,7 @@ def entered(namespace: str) -> Iterator[None]:
 
 
 def main() -> None:
-    """Build the NATs that a folder describes, then hand out capturing sockets."""
+    """Build the NATs that a folder describes, then serve packet sockets on request."""
     try:
         if sys.argv[1] == PROBE:
             enter_private_network()
@@ -157,7 +157,7 @@ def main() -> None:
 
 
 def _build(homes: list[Home], network: str) -> list[tuple[str, str]]:
-    """Return the namespaces of each router and of its home."""
+    """Build the NATs; return the router and home namespace of each."""
     if Path("/proc/self/uid_map").read_text().split()[2:] != ["1"]:
         reason = "routers are built inside a cluster's private network alone"
         raise ClusterError(reason)
@@ -212,7 +212,7 @@ def _new_namespace() -> str:
 
 def _prepare(ip_forward: int) -> None:
     _set("ipv4/ip_forward", ip_forward)
-    with suppress(FileNotFoundError):  # its chatter would be in every capture
+    with suppress(FileNotFoundError):  # its traffic would clutter every capture
         _set("ipv6/conf/default/disable_ipv6", 1)
 
 

@@ -1,4 +1,4 @@
-"""The routers of a running cluster: who reaches whom, how, and at what cost."""
+"""The NATs of a running cluster: reachability, paths and relay costs."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ from p2pkit.protocols.traversal.layer import PURPOSES
 
 
 class Traffic(msgspec.Struct, frozen=True):
-    """What the alive nodes have sent since each of them started."""
+    """The traffic that the running nodes have sent since each of them started."""
 
     sent: dict[str, Tally]  # by purpose, see `traversal.layer.PURPOSES`
-    relays: dict[str, int]  # the nodes that relay now, and for how many others
+    relays: dict[str, int]  # current relays, and their numbers of clients
 
     @property
     def relayed_share(self) -> float:
@@ -72,14 +72,14 @@ class Routers:
         return f"<Routers: {', '.join(f'{n} {kind}' for kind, n in kinds.items())}>"
 
     def kind(self, node: int | str) -> str:
-        """Return the kind of router that a node was put behind, or ``public``."""
+        """Return the kind of NAT that a node is behind, or ``public``."""
         place = self._layout.places.get(self._run.seat_at(node).index)
         return self._layout.homes[place[0]].kind if place else "public"
 
     def discover(self, node: int | str, server: Address | None = None) -> Discovered:
-        """Have a node find out by STUN its outside address and its kind of router.
+        """Have a node discover its public address and NAT type with STUN.
 
-        It asks the first rendezvous node, or `server`.
+        It queries the first rendezvous node, or `server`.
         """
         found: Discovered = self._ask(
             node, "discover", server or self._layer.rendezvous[0]
@@ -92,7 +92,7 @@ class Routers:
         return way
 
     def traffic(self) -> Traffic:
-        """Return what went directly, what through relays, and what that took."""
+        """Return the direct and relayed traffic, and the overhead of traversal."""
         sent = {name: Tally() for name in PURPOSES}
         relays = {}
         for seat in [one for one in self._run.seats if one.state == "alive"]:
@@ -123,7 +123,7 @@ class Routers:
             warnings.warn(f"the capture lacks {lost:,} packets", stacklevel=3)
 
     def behind(self, node: int | str, argv: Sequence[str]) -> list[str]:
-        """Return the command by which `Cluster.spawn` starts `argv` beside a node."""
+        """Return a command for `Cluster.spawn` that runs `argv` behind a node's NAT."""
         return [
             program("nsenter"),
             f"--net={self._namespaces[self._home(node)]}",
@@ -132,7 +132,7 @@ class Routers:
 
     @property
     def outsides(self) -> dict[Address, str]:
-        """The names of hidden nodes by router and port, where a router keeps ports."""
+        """The names of NATed nodes by public address, assuming port preservation."""
         homes, seats = self._layout.homes, self._run.seats
         places = self._layout.places.items()
         return {(homes[home].outside, at[1]): seats[i].name for i, (home, at) in places}
@@ -188,7 +188,7 @@ class Routers:
         packets.protocol = self._run.on_wire
         packets.path.write_bytes(pcapng.section() + pcapng.interface(interface))
         recording = Recording(sock, packets.path, interface, {}, LIMIT_BYTES)
-        # Unlike a loopback, a cable shows each packet once.
+        # Unlike a loopback, a veth shows each packet only once.
         sock.setsockopt(ring.SOL_PACKET, ring.PACKET_IGNORE_OUTGOING, 0)
         return recording
 
