@@ -1,9 +1,9 @@
-"""Messages: what two peers say to each other about one torrent, and their bytes.
+"""The peer wire protocol: the messages between two peers, and their encoding.
 
 What it shows: a whole download is a dozen small messages, and only one carries content.
 Source: BEP 3 (peer messages), BEP 6 (fast extension), BEP 10 (extension protocol), BEP
 52 (hashes).
-Names of messages and fields are theirs: a `Piece` carries a block of a piece.
+Message and field names follow the BEPs: a `Piece` carries a block of a piece.
 Read next: ``pieces.py``.
 """
 
@@ -18,7 +18,7 @@ from msgspec.structs import astuple, replace
 
 from p2pkit.core import FrameTooLarge, Message, RemoteProtocolError, Settings
 
-# Settings of a peer: its strategies, each a word, and its bounds.
+# A peer's settings: its strategies, by name, and its limits.
 
 Picking = Literal["rarest-first", "random", "in-order"]
 
@@ -28,39 +28,38 @@ Version = Literal["v1", "v2", "hybrid"]
 
 Seconds = Annotated[float, Meta(gt=0)]
 MOST_PEERS = 500
-"""Links that one peer may have, whatever its settings say."""
+"""Hard limit on one peer's connections, regardless of its settings."""
 
 
 class BitTorrentConfig(Settings, frozen=True, kw_only=True):
     """Settings of a BitTorrent peer."""
 
-    # Which piece to begin next: ``rarest-first``, ``random``, or ``in-order`` for who
-    # watches while it comes
+    # Piece selection: ``rarest-first``, ``random``, or ``in-order`` for streaming
     picking: Picking = "rarest-first"
-    # Whom to give to: ``tit-for-tat``, ``generous`` (to all in turn), ``free-rider``
+    # Choking algorithm: ``tit-for-tat``, ``generous`` (round robin), ``free-rider``
     choking: Choking = "tit-for-tat"
-    # Peers that are given to at a time, one of them on trial (4 in BEP 3)
+    # Peers unchoked at a time, including one optimistic unchoke (4 in BEP 3)
     slots: Annotated[int, Meta(ge=1, le=100)] = 4
-    # How often that is decided anew (10 s in BEP 3); the trial takes three rounds
+    # Choking interval (10 s in BEP 3); an optimistic unchoke lasts three rounds
     round_s: Seconds = 10.0
-    # Whether to call peers that others name; if not, we keep to those we were told of
-    # when we began, as where a cluster has a topology
+    # Whether to connect to peers learned from others; if not, only the initial contacts
+    # are used, as in a cluster with a fixed topology
     grow: bool = True
-    # Peers that we are linked to at most
+    # Maximum connected peers
     max_peers: Annotated[int, Meta(ge=1, le=MOST_PEERS)] = 50
-    # Blocks that one peer may owe us at most, if it does not say less: some send once
-    # in half a second, and then all that they owe
+    # Maximum outstanding requests per peer, unless it advertises fewer. High, because
+    # some clients answer all queued requests in one burst every half second.
     max_requests: Annotated[int, Meta(ge=1, le=2000)] = 500
-    # What to give at most, in bytes/s; 0 for no limit. A little less than the line
-    # carries lets our requests through at once.
+    # Upload limit in bytes/s; 0 for none. A limit slightly below the link's capacity
+    # keeps our own requests from being delayed.
     max_upload: Annotated[float, Meta(ge=0)] = 0.0
-    # How long a block may take to come before we have asked for too many at once
+    # Target response time for a block; slower responses shorten the request pipeline
     queue_s: Seconds = 1.0
-    # How long a peer may owe us blocks and send none until others are asked for them (a
-    # minute in BEP 3)
+    # Timeout after which a silent peer's outstanding blocks are requested from others
+    # (a minute in BEP 3)
     patience_s: Seconds = 60.0
-    announce: str = ""  # the address of a tracker, for torrents that this peer makes
-    # Which version they are of: ``v1``, which all clients know, ``v2`` or ``hybrid``
+    announce: str = ""  # the tracker URL for torrents that this peer creates
+    # The format of created torrents: ``v1`` (all clients), ``v2`` or ``hybrid``
     version: Version = "v1"
 
     def fitted(self, *, links: int, one_host: bool) -> Self:
@@ -70,7 +69,7 @@ class BitTorrentConfig(Settings, frozen=True, kw_only=True):
 
 
 class Handshake(Message, frozen=True, gc=False):
-    """First on a stream, both ways: which torrent, who we are, what else we speak."""
+    """The first message in each direction: infohash, peer id and extension bits."""
 
     infohash: bytes
     peer_id: bytes
@@ -78,19 +77,19 @@ class Handshake(Message, frozen=True, gc=False):
 
     @property
     def has_dht(self) -> bool:
-        """Whether whoever says it has a node of the DHT too, and names it next."""
+        """Whether the sender runs a DHT node, whose port it sends next."""
         return bool(self.reserved[7] & 0x01)
 
     def speaking(self, *, dht: bool, hashes: bool) -> Self:
-        """Return it with the bits of the DHT (BEP 5) and of version 2 (BEP 52)."""
+        """Return a copy with the DHT (BEP 5) and version 2 (BEP 52) bits set."""
         last = self.reserved[7] | 0x01 * dht | 0x10 * hashes
         return replace(self, reserved=self.reserved[:7] + bytes([last]))
 
 
 class Secret(Message, frozen=True, gc=False):
-    """Between a peer and its own end of a stream: what an encrypted one begins with.
+    """A local message from a node to its own framing, to start a key exchange.
 
-    `names`: those of the torrent, 20 bytes each. `chance`: for a key and padding.
+    `names` are the infohashes, 20 bytes each; `chance` is random key and padding data.
     """
 
     names: bytes = b""
@@ -99,51 +98,51 @@ class Secret(Message, frozen=True, gc=False):
 
     @classmethod
     def read(cls, payload: bytes) -> Self | None:
-        """Return the one in a payload, if there is one."""
+        """Decode a `Secret` from a payload; return None if it is not one."""
         if not payload.startswith(cls.ASKED):
             return None
         said, end = payload[len(cls.ASKED) + 1 :], sum(payload[len(cls.ASKED) :][:1])
         return cls(said[:end], said[end:])
 
     def payload(self) -> bytes:
-        """Return the bytes of it."""
+        """Return the encoded message."""
         return self.ASKED + bytes([len(self.names)]) + self.names + self.chance
 
 
 class KeepAlive(Message, frozen=True, gc=False):
-    """Nothing, said every two minutes so that the stream stays open."""
+    """An empty message, sent every two minutes to keep the connection open."""
 
 
 class Choke(Message, frozen=True, gc=False):
-    """You get nothing from us for now."""
+    """The sender will not serve the receiver's requests for now."""
 
 
 class Unchoke(Message, frozen=True, gc=False):
-    """Ask, and you will be given."""
+    """The sender will serve the receiver's requests."""
 
 
 class Interested(Message, frozen=True, gc=False):
-    """You have pieces that we lack."""
+    """The receiver has pieces that the sender lacks."""
 
 
 class NotInterested(Message, frozen=True, gc=False):
-    """You have none any more."""
+    """The receiver no longer has pieces that the sender lacks."""
 
 
 class Have(Message, frozen=True, gc=False):
-    """We have one more piece, and its hash is right."""
+    """The sender has downloaded and verified a piece."""
 
     index: int
 
 
 class Bitfield(Message, frozen=True, gc=False):
-    """Right after the handshake: the pieces we have, the first in the highest bit."""
+    """The sender's pieces, sent after the handshake; the highest bit is piece 0."""
 
     bits: bytes
 
 
 class Request(Message, frozen=True, gc=False):
-    """Send us this block."""
+    """A request for one block of a piece."""
 
     index: int
     begin: int
@@ -159,7 +158,7 @@ class Piece(Message, frozen=True, gc=False):
 
 
 class Cancel(Message, frozen=True, gc=False):
-    """That block has come from somebody else."""
+    """The cancellation of a request, because the block arrived from another peer."""
 
     index: int
     begin: int
@@ -167,27 +166,27 @@ class Cancel(Message, frozen=True, gc=False):
 
 
 class Port(Message, frozen=True, gc=False):
-    """Our node of the Mainline DHT is at this UDP port (BEP 5)."""
+    """The UDP port of the sender's Mainline DHT node (BEP 5)."""
 
     port: int
 
 
 class SuggestPiece(Message, frozen=True, gc=False):
-    """Ask for that piece: a hint that may be ignored (BEP 6, like those below)."""
+    """An advisory hint to request a piece (BEP 6, as are the next four)."""
 
     index: int
 
 
 class HaveAll(Message, frozen=True, gc=False):
-    """Instead of a bitfield: we are a seeder."""
+    """A replacement for the bitfield: the sender is a seeder."""
 
 
 class HaveNone(Message, frozen=True, gc=False):
-    """Instead of a bitfield: we have just begun."""
+    """A replacement for the bitfield: the sender has no pieces."""
 
 
 class RejectRequest(Message, frozen=True, gc=False):
-    """That block will not come."""
+    """The sender will not serve this request."""
 
     index: int
     begin: int
@@ -195,16 +194,16 @@ class RejectRequest(Message, frozen=True, gc=False):
 
 
 class AllowedFast(Message, frozen=True, gc=False):
-    """You may have this piece even while we choke you."""
+    """Permission to request this piece even while choked."""
 
     index: int
 
 
 class HashRequest(Message, frozen=True, gc=False):
-    """Send us hashes of a file's tree, and how they lead up, for `proofs` levels.
+    """A request for hashes of a file's Merkle tree, with `proofs` proof levels.
 
-    `base`: their level; 0 for blocks. From `index` on, `length` of them (BEP 52, like
-    those below).
+    It asks for `length` hashes from `index` on, at level `base` (0 for blocks). From
+    BEP 52, as are the next two.
     """
 
     root: bytes
@@ -215,7 +214,7 @@ class HashRequest(Message, frozen=True, gc=False):
 
 
 class Hashes(Message, frozen=True, gc=False):
-    """The hashes that you asked for, and the proofs after them."""
+    """The requested hashes, followed by their proof hashes."""
 
     root: bytes
     base: int
@@ -226,7 +225,7 @@ class Hashes(Message, frozen=True, gc=False):
 
 
 class HashReject(Message, frozen=True, gc=False):
-    """Those hashes will not come."""
+    """The sender will not serve this hash request."""
 
     root: bytes
     base: int
@@ -236,13 +235,13 @@ class HashReject(Message, frozen=True, gc=False):
 
 
 class Extended(Message, frozen=True, gc=False):
-    """A message of an extension; `number` 0 says which there are (BEP 10)."""
+    """An extension message; `number` 0 is the extension handshake (BEP 10)."""
 
     number: int
     payload: bytes
 
 
-# The wire: a handshake of 68 bytes, then messages of length, number and fields.
+# Wire format: a 68-byte handshake, then messages made of length, id and fields.
 
 NUMBERS: dict[int, type[Any]] = {
     0: Choke, 1: Unchoke, 2: Interested, 3: NotInterested, 4: Have, 5: Bitfield,
@@ -250,11 +249,11 @@ NUMBERS: dict[int, type[Any]] = {
     15: HaveNone, 16: RejectRequest, 17: AllowedFast, 20: Extended, 21: HashRequest,
     22: Hashes, 23: HashReject,
 }  # fmt: skip
-"""What each message is called by on the wire; 10 to 12 were never given away."""
+"""The message types by their id on the wire; 10 to 12 were never assigned."""
 
 
 def ends_in_bytes(kind: type[Message]) -> bool:
-    """Tell whether the last field of a message is as long as the rest of it."""
+    """Return whether a message type ends in a variable-length byte field."""
     return kind in (Bitfield, Piece, Extended, Hashes)
 
 
@@ -267,14 +266,14 @@ def _format(kind: type[Message]) -> struct.Struct:
 
 
 FORMATS = {kind: _format(kind) for kind in NUMBERS.values()}
-"""The number of a message, and its fields but for bytes at the end."""
+"""Each message's layout: its id and fields, without the variable-length tail."""
 
 OPENING = b"\x13BitTorrent protocol"
 
 HANDSHAKE_BYTES = len(OPENING) + 8 + 20 + 20
 
 MAX_MESSAGE_BYTES = 1 << 17
-"""Longest message taken: a bitfield of a million pieces; a block is 16 KiB."""
+"""Maximum message size: a bitfield of a million pieces; a block is only 16 KiB."""
 
 _WRITERS = {kind: (number, FORMATS[kind]) for number, kind in NUMBERS.items()}
 
@@ -285,7 +284,7 @@ _READERS = {
 
 
 class PeerCodec:
-    """Turns messages into number and fields, and back."""
+    """The codec between peer messages and their id and fields."""
 
     max_bytes = MAX_MESSAGE_BYTES
 
@@ -305,10 +304,9 @@ class PeerCodec:
         return head.pack(number, *fields)
 
     def decode(self, data: bytes) -> Message:
-        """Return the message in `data`.
+        """Decode the message in `data`.
 
-        Raises `RemoteProtocolError` if its number is unknown, or it is too short or too
-        long.
+        Raises `RemoteProtocolError` if its id is unknown or its length is wrong.
         """
         if not data:
             return KeepAlive()
@@ -329,21 +327,21 @@ class PeerCodec:
 
 
 class PeerFraming:
-    """Each message follows its length, four bytes; the handshake has none.
+    """Framing by a four-byte length prefix; the handshake has none.
 
-    A stream need not be remembered: read as a length, the first bytes of a handshake
-    would announce 323 MB.
+    No per-stream state is needed: read as a length, the first bytes of a handshake
+    would mean 323 MB, which no message has.
     """
 
     # The header of a full block at an aligned offset; captures resynchronize there.
     landmark = re.compile(rb"\0\0\x40\x09\x07\0.{5}[\0\x40\x80\xc0]\0", re.DOTALL)
 
     def start(self) -> Self:
-        """Return this framing: every stream is cut alike."""
+        """Return this framing, which is stateless and shared by all streams."""
         return self
 
     def wrap(self, payload: bytes) -> bytes:
-        """Return the length and the payload, or the handshake as it is."""
+        """Return the payload with its length prefix; a handshake is unchanged."""
         if payload.startswith(OPENING):
             return payload
         return b"".join((len(payload).to_bytes(4, "big"), payload))

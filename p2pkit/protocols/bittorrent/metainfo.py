@@ -1,12 +1,12 @@
-"""Metainfo: what a torrent says about its content, and how a magnet link names it.
+"""Metainfo: torrent files, which describe content, and magnet links, which name it.
 
 What it shows: a hash for each piece lets a peer verify untrusted data, and one hash
-over all of that, the infohash, names the whole.
+over all of those, the infohash, identifies the torrent.
+
 Source: BEP 3 (metainfo files), BEP 9 (magnet links), BEP 47 (padding files), BEP 27
-(private torrents); BEP 52 has a second version, with hashes of its own, and torrents
-that are of both.
-Read next: ``untrusted.py`` has what is checked in a stranger's torrent, ``messages.py``
-what peers say about it, ``hash_trees.py`` how version 2 hashes.
+(private torrents), BEP 52 (version 2 and hybrid torrents).
+Read next: ``untrusted.py`` for validation, ``messages.py`` for the peer protocol,
+``hash_trees.py`` for the hashes of version 2.
 """
 
 from __future__ import annotations
@@ -30,29 +30,29 @@ from p2pkit.protocols.bittorrent.untrusted import File as File
 HASH_BYTES = 20
 NONE: Mapping[bytes, bytes] = MappingProxyType({})
 FEWEST_BYTES, MOST_PIECES = 1 << 14, 1_500
-"""A piece has at least 16 KiB, and is doubled while there are more than 1,500."""
+"""The default piece size starts at 16 KiB and doubles while there are over 1,500."""
 
 
 class Metainfo(Struct, frozen=True):
-    """What one torrent is about."""
+    """A torrent's metadata: its files, piece hashes and trackers."""
 
-    # The info dictionary as it is in the torrent: its hash is the torrent's name
+    # The original bytes of the info dictionary, whose hash is the infohash
     info: bytes
-    name: str  # what to call the file, or the folder that holds the files
+    name: str  # the name of the file, or of the folder that holds the files
     piece_length: int  # bytes of a piece; the last one may be shorter
-    hashes: bytes  # the SHA-1 of each piece, one after the other; none in version 2
-    files: tuple[File, ...]  # in order: pieces go over them as if they were one
+    hashes: bytes  # the concatenated SHA-1 piece hashes; empty in version 2
+    files: tuple[File, ...]  # in order; pieces span their concatenation
     length: int  # bytes of all files together
     announce: str = ""  # the tracker's address, empty if there is none
-    others: tuple[str, ...] = ()  # more trackers, for when that one is away
+    others: tuple[str, ...] = ()  # fallback trackers
     web_seeds: tuple[str, ...] = ()  # web servers that have the content (BEP 19)
-    sha256: bytes = b""  # the infohash of version 2, if the torrent is of that too
-    trees: tuple[Tree, ...] = ()  # the hashes of version 2, as far as they are known
-    notes: tuple[str, ...] = ()  # which names had to be changed, for the user
+    sha256: bytes = b""  # the version 2 infohash, if the torrent has one
+    trees: tuple[Tree, ...] = ()  # the version 2 Merkle trees, as far as known
+    notes: tuple[str, ...] = ()  # notices for the user about renamed files
 
     @classmethod
     def read(cls, torrent: bytes) -> Metainfo:
-        """Return what a torrent file says, or raise `LocalProtocolError`."""
+        """Parse a torrent file, or raise `LocalProtocolError`."""
         whole = untrusted.dictionary(torrent)
         announce, *others = untrusted.trackers(whole) or ("",)
         is_canonical = bencode(whole) == torrent
@@ -67,9 +67,9 @@ class Metainfo(Struct, frozen=True):
 
     @classmethod
     def of(cls, info: bytes, layers: Mapping[bytes, bytes] = NONE) -> Metainfo:
-        """Return what an info dictionary says, or raise `LocalProtocolError`.
+        """Parse an info dictionary, or raise `LocalProtocolError`.
 
-        `layers`: what stands beside it in version 2, the hashes of pieces.
+        `layers` are the version 2 piece layers, which are stored outside it.
         """
         said = untrusted.info(info)
         listing, size = untrusted.Listing(), said[b"piece length"]
@@ -87,42 +87,42 @@ class Metainfo(Struct, frozen=True):
         untrusted.require_hashes(said, length)
         trees, hashes = tuple(_trees(files, size, layers)), said.get(b"pieces", b"")
         if hashes and not all(one.layer for one in trees):
-            trees = ()  # those of version 1 do
+            trees = ()  # the version 1 hashes are enough
         second = sha256(info).digest() if rooted else b""
         found = cls(info, name, size, hashes, files, length, sha256=second, trees=trees)
         return replace(found, notes=tuple(listing.notes))
 
     @property
     def infohash(self) -> bytes:
-        """The torrent's name among peers."""
+        """The 20-byte hash that identifies the torrent among peers."""
         return sha1(self.info).digest() if self.hashes else self.sha256[:HASH_BYTES]
 
     @property
     def unknown(self) -> list[Tree]:
-        """Files whose hashes neighbors have to tell, for a link does not bring them."""
+        """The trees whose piece layer must still be fetched from neighbors."""
         return [one for one in self.trees if not one.layer]
 
     @property
     def trackers(self) -> tuple[str, ...]:
-        """All who may be asked for peers, the first one first."""
+        """All tracker URLs, the primary one first."""
         return (self.announce, *self.others) if self.announce else ()
 
     @property
     def is_private(self) -> bool:
-        """Whether its tracker alone may name peers (BEP 27)."""
+        """Whether peers may be obtained only from its tracker (BEP 27)."""
         return untrusted.dictionary(self.info).get(b"private") == 1
 
     @property
     def count(self) -> int:
-        """How many pieces there are."""
+        """The number of pieces."""
         return -(-self.length // self.piece_length)
 
     def tree(self, index: int) -> Tree:
-        """Return the hashes, of version 2, of the file that a piece is of."""
+        """Return the version 2 Merkle tree of the file that contains a piece."""
         return self.trees[bisect_right(self.trees, index, key=_first) - 1]
 
     def piece_size(self, index: int) -> int:
-        """Return the bytes of one piece."""
+        """Return the size of one piece in bytes."""
         if not self.hashes:
             return self.tree(index).piece_size(index)
         return min(self.piece_length, self.length - index * self.piece_length)
@@ -143,12 +143,12 @@ class Metainfo(Struct, frozen=True):
             whole[b"piece layers"] = {
                 x.root: x.layer for x in self.trees if x.count > 1
             }
-        # The info dictionary keeps its original bytes, for they are what is hashed.
+        # The info dictionary keeps its original bytes, because they are hashed.
         parts = {key: bencode(one) for key, one in whole.items()} | {b"info": self.info}
         return b"d%se" % b"".join(bencode(key) + parts[key] for key in sorted(parts))
 
     def link(self, peers: Sequence[Address] = ()) -> Magnet:
-        """Return what names the torrent, and peers that have the content."""
+        """Return the torrent's `Magnet`, listing peers that have the content."""
         named = tuple(peers), self.trackers, self.sha256, self.web_seeds
         return Magnet(self.infohash, self.name, *named)
 
@@ -187,7 +187,7 @@ def _trees(
 
 
 def aligned(files: Sequence[File], piece_length: int) -> Iterator[File]:
-    """Yield files with padding after them, so that each begins with a piece."""
+    """Yield files with padding, so that each starts on a piece boundary."""
     left = sum(one.length for one in files)
     for one in files:
         yield one
@@ -203,10 +203,10 @@ def describe(
     files: Sequence[File],
     layers: Mapping[bytes, bytes] = NONE,
 ) -> Metainfo:
-    """Return the metainfo of content.
+    """Build a `Metainfo` from files and their hashes.
 
-    `hashes`: those of its pieces, for version 1. `layers`: those for version 2, by the
-    root of each file. With both it is a hybrid.
+    `hashes` are the version 1 piece hashes, and `layers` the version 2 piece layers by
+    file root. With both, the torrent is a hybrid.
     """
     paths = [[part.encode(errors="replace") for part in one.path] for one in files]
     info: dict[bytes, Any] = {
@@ -246,7 +246,7 @@ def _entry(file: File) -> dict[bytes, Any]:
 
 
 def usual_piece_length(length: int) -> int:
-    """Return a power of two that makes up to some 1,500 pieces.
+    """Return a power-of-two piece length that gives at most about 1,500 pieces.
 
     Examples
     --------
@@ -260,7 +260,7 @@ def usual_piece_length(length: int) -> int:
 
 
 class Magnet(Struct, frozen=True):
-    """A link that names a torrent by its infohash, and perhaps some who have it.
+    """A magnet link: a torrent's infohash, optionally with peers and trackers.
 
     Examples
     --------
@@ -275,25 +275,25 @@ class Magnet(Struct, frozen=True):
     name: str = ""
     peers: tuple[Address, ...] = ()
     trackers: tuple[str, ...] = ()
-    # That of version 2, if known; the other is its beginning if there is no version 1
+    # The version 2 infohash, if known; without version 1, `infohash` is its prefix
     sha256: bytes = b""
     web_seeds: tuple[str, ...] = ()
-    notes: tuple[str, ...] = ()  # what in the link is not used, for the user
+    notes: tuple[str, ...] = ()  # notices about ignored parts of the link
 
     @property
     def names(self) -> tuple[bytes, ...]:
-        """What peers call the torrent: one name for each version."""
+        """The infohashes used in handshakes, one per version."""
         return tuple(dict.fromkeys([self.infohash, self.sha256[:20] or self.infohash]))
 
     def fits(self, info: bytes) -> bool:
-        """Tell whether an info dictionary is the one that is meant."""
+        """Return whether an info dictionary matches the link's hashes."""
         second = sha256(info).digest()
         is_named = self.infohash in (sha1(info).digest(), second[:20])
         return is_named and self.sha256 in (b"", second)
 
     @classmethod
     def read(cls, link: str) -> Magnet:
-        """Return what a link says; `LocalProtocolError` if it names no torrent."""
+        """Parse a magnet link; raise `LocalProtocolError` if it has no infohash."""
         query = link.strip().partition("?")[2].replace("&amp;", "&")
         said: dict[str, dict[str, None]] = {}
         for key, value in parse_qsl(query):  # a key may be numbered, as in xt.1

@@ -1,7 +1,7 @@
-"""Neighbor: what we know of a peer at the other end of a stream.
+"""The state kept for each connected peer.
 
-Source: BEP 3, "peer protocol": two flags at either end decide who may ask whom.
-Read next: ``picking.py`` and ``choking.py``, which decide by it.
+Source: BEP 3, "peer protocol": the choked and interested flags control requests.
+Read next: ``picking.py`` and ``choking.py``, which use this state.
 """
 
 from __future__ import annotations
@@ -15,32 +15,32 @@ NEVER_S = float("-inf")
 
 
 class Neighbor:
-    """A peer of the same torrent, at the other end of a stream.
+    """A connected peer of the same torrent.
 
     Attributes
     ----------
     stream : Address
-        What the driver calls it by.
+        The driver's handle for the connection.
     peer_id : bytes
-        What it calls itself.
+        The id from its handshake.
     is_called : bool
-        Whether we have opened the stream.
+        Whether we opened the connection.
     address : Address or None
-        Where it listens, once we know.
+        Its listening address, once known.
     am_choking, am_interested, peer_choking, peer_interested : bool
-        The four flags of BEP 3, which decide who may ask whom.
+        The four flags of BEP 3, which control who may send requests.
     pieces : int
-        What it has.
+        A bitmask of the pieces that it has.
     owed : dict of Request to float
-        The blocks that it owes us, and since when.
+        Our outstanding requests to it, and when each was sent.
     asked : dict of Request to None
-        What it has asked us for, until we answer.
+        Its requests that we have not served yet.
     depth : int
-        How many of them to ask for ahead.
+        The number of requests that we keep outstanding with it.
     got, got_before : int
-        Bytes that came from it in this round, and in the one before.
+        Bytes received from it in this round and in the previous one.
     heard_s, unchoked_s : float
-        When it last sent a block, and when we last began to give.
+        When it last sent a block, and when we last unchoked it.
     """
 
     def __init__(self, stream: Address, peer_id: bytes, *, is_called: bool) -> None:
@@ -48,10 +48,10 @@ class Neighbor:
         self.address = stream if is_called else None
         self.am_choking = self.peer_choking = True
         self.am_interested = self.peer_interested = False
-        self.is_fast = False  # speaks the fast extension
-        self.numbers: dict[str, int] = {}  # of other extensions, by name
+        self.is_fast = False  # supports the fast extension (BEP 6)
+        self.numbers: dict[str, int] = {}  # its extension ids, by name
         self.pieces = 0
-        self.suggested: list[int] = []  # pieces that it would like us to ask for
+        self.suggested: list[int] = []  # pieces that it suggested to us
         self.offered: dict[int, None] = {}  # pieces that we suggested
         self.owed: dict[Request, float] = {}
         self.asked: dict[Request, None] = {}
@@ -59,5 +59,5 @@ class Neighbor:
         self.got = self.got_before = 0
         self.heard_s, self.unchoked_s = 0.0, NEVER_S
         self.silent_rounds = 0
-        self.told = Recent[Address, None](500)  # the peers we have named to it
-        self.early: list[Any] = []  # what it said before we knew the torrent
+        self.told = Recent[Address, None](500)  # addresses already sent to it
+        self.early: list[Any] = []  # messages received before we had the metadata

@@ -2,8 +2,8 @@
 
 What it shows: one peer soon leads to all others, through peer exchange. From the
 handshake on, all communication is pairwise.
-Source: BEP 3; BEP 9 to 11 for what it says beyond, BEP 52 for the second name that a
-torrent may have. Peers that hang up on open words are called again in secret.
+Source: BEP 3; BEP 9 to 11 for the extensions, BEP 52 for the second infohash that a
+torrent may have. Peers that refuse plaintext are retried with encryption.
 Read first: ``exchange.py``.
 """
 
@@ -47,18 +47,18 @@ from p2pkit.protocols.bittorrent.pieces import (
 )
 
 CLIENT = b"-PK0001-"
-"""How our peer ids begin: a client and its version, written as others do."""
+"""The prefix of our peer ids: client and version, in the usual Azureus style."""
 
 MAX_KNOWN, MAX_STRANGERS, MAX_EARLY = 500, 50, 10_000
-"""Addresses of peers; streams without a handshake; messages that a peer sends before we
-know what the torrent is about."""
+"""Maximum known peer addresses; connections without a handshake; and messages buffered
+per peer before the metadata is known."""
 
 GOSSIP_ROUNDS, KEEP_ALIVE_ROUNDS, SILENT_ROUNDS = 6, 9, 18
-"""Rounds until peers are told of others, are told that we live, and are given up."""
+"""Rounds between peer exchanges, between keep-alives, and until a peer times out."""
 
 AGAIN_S = 0.5
-"""Seconds until a peer that has hung up is called in secret. Most only keep the stream
-by which they have called us, and have said so by then."""
+"""Delay before retrying with encryption a peer that disconnected. Most were only
+closing a duplicate connection, which is apparent by then."""
 
 MAX_IN_MEMORY_BYTES = 1 << 28
 
@@ -95,19 +95,20 @@ class BitTorrent(Protocol):
         self.peers: dict[Address, Neighbor] = {}
         self.known = Recent[Address, None](MAX_KNOWN)
         self.metadata: Metadata | None = None
-        self.hashes: Learning | None = None  # those of version 2, while we lack them
+        self.hashes: Learning | None = None  # fetches version 2 hashes, if needed
         self.exchange: Exchange | None = None
         self.learned: Operation[Metainfo] = Operation("learn")
         self.complete: Operation[int] = Operation("complete")
-        self.dht_port = 0  # of our node of the DHT, if there is one (BEP 5)
+        self.dht_port = 0  # our DHT node's port, if there is one (BEP 5)
         self.on_dht_node: Callable[[Address], object] = lambda address: None
         self._banned = Recent[Address | bytes, None](MAX_KNOWN)
-        self._calling: set[Address] = set()  # streams of ours without a handshake yet
-        self._refused: set[Address] = set()  # in vain; called again in the next round
-        self._secretive = Recent[Address, None](MAX_KNOWN)  # hang up on open words
-        self._invited = Recent[Address, None](MAX_KNOWN)  # for a seeder to call, once
-        self._strangers: dict[Address, int] = {}  # all such streams, and since when
-        self.is_private = False  # then its tracker alone names peers (BEP 27)
+        self._calling: set[Address] = set()  # outbound, handshake not complete
+        self._refused: set[Address] = set()  # failed; retried in the next round
+        self._secretive = Recent[Address, None](MAX_KNOWN)  # may require encryption
+        # Dialed once, even by a seeder
+        self._invited = Recent[Address, None](MAX_KNOWN)
+        self._strangers: dict[Address, int] = {}  # round in which each handshake began
+        self.is_private = False  # if so, peers come only from its tracker (BEP 27)
         self._rounds = 0
         self._timer: Timer | None = None
 
@@ -116,7 +117,7 @@ class BitTorrent(Protocol):
         """Return a random id that begins with the client's name."""
         return int.from_bytes(CLIENT + rng.randbytes(20 - len(CLIENT)), "big")
 
-    # --- Verbs.
+    # --- Public methods.
 
     def share(self, name: str, data: bytes) -> str:
         """Seed a file that is in memory; return its magnet link."""
@@ -173,7 +174,7 @@ class BitTorrent(Protocol):
         return self.complete
 
     def seek(self, *places: int) -> None:
-        """Download in order from these offsets, for players; with none, stop that."""
+        """Download in order from these offsets, for streaming; none turns it off."""
         if self.exchange is None or any(at < 0 for at in places):
             reason = "seek takes bytes from 0 up, of a torrent that is being fetched"
             raise LocalProtocolError(reason)
@@ -238,7 +239,7 @@ class BitTorrent(Protocol):
             return "a peer with a free slot: those that have more are busy"
         return ""
 
-    # --- Streams: who is called, let in, and left.
+    # --- Connections: opening, accepting and closing.
 
     def on_connected(self, stream: Address) -> None:
         """Handle a new connection; its initiator sends the first handshake."""
@@ -249,7 +250,7 @@ class BitTorrent(Protocol):
         if stream in self._calling:
             if stream in self._secretive:
                 self._whisper(stream)
-            names = self.metadata.link.names  # a peer may know one of them
+            names = self.metadata.link.names  # a peer may know only one of them
             self._greet(stream, names[self._rounds % len(names)])
         if len(self._strangers) > MAX_STRANGERS:
             self.ctx.close(next(iter(self._strangers)))
@@ -264,16 +265,16 @@ class BitTorrent(Protocol):
             self._forget(self.peers.pop(stream))
 
     def _on_refused(self, stream: Address, *, is_open: bool) -> None:
-        """Call later again, or soon if only our open words may have been amiss."""
+        """Retry in the next round, or soon if the peer may require encryption."""
         self._refused.add(stream)
         if stream in self._secretive:
-            del self._secretive[stream]  # it does not like these either
+            del self._secretive[stream]  # encryption failed too
         elif is_open:
             self._secretive.put(stream, None)
             self.ctx.after(AGAIN_S, lambda: self._call_in_secret(stream))
 
     def _call_in_secret(self, stream: Address) -> None:
-        """Call again who has hung up, unless it did so because it had called us."""
+        """Reconnect with encryption, unless the peer is already connected to us."""
         if stream in {one.address for one in self.peers.values()}:
             self._secretive.pop(stream, None)
         else:
@@ -282,7 +283,7 @@ class BitTorrent(Protocol):
             self._call_peers()
 
     def _whisper(self, stream: Address) -> None:
-        """Give a stream what it needs to hide what we say."""
+        """Give a stream's framing the infohashes and randomness for encryption."""
         if self.metadata is not None:
             rng, names = self.ctx.rng, b"".join(self.metadata.link.names)
             chance = rng.randbytes(20 + rng.randrange(MOST_PADDING))
@@ -315,7 +316,7 @@ class BitTorrent(Protocol):
             self.drop(peer)
 
     def _on_handshake(self, stream: Address, message: Any) -> None:
-        """Take a peer up, if it speaks of our torrent."""
+        """Accept a peer whose handshake names our torrent."""
         is_called = stream in self._calling
         self._calling.discard(stream)
         self._strangers.pop(stream, None)
@@ -347,7 +348,7 @@ class BitTorrent(Protocol):
         self.ctx.send(stream, said)
 
     def _refusal(self, stream: Address, message: Any, *, is_called: bool) -> str:
-        """Return why a stream is not kept; empty if it is."""
+        """Return the reason for rejecting a connection, or "" to accept it."""
         if not isinstance(message, m.Handshake):
             return "no handshake"
         if self.metadata is None or message.infohash not in self.metadata.link.names:
@@ -357,7 +358,7 @@ class BitTorrent(Protocol):
         same = (stream[0], message.peer_id)
         twins = [x for x in self.peers.values() if (x.stream[0], x.peer_id) == same]
         if twins:
-            # Each has called the other: both keep the stream of the lower id.
+            # Of two mutual connections, both keep the one opened by the lower id.
             is_kept = is_called == (self.peer_id < message.peer_id)
             if twins[0].is_called == is_called or not is_kept:
                 return "linked already"
@@ -366,7 +367,7 @@ class BitTorrent(Protocol):
             return ""
         for peer in self.peers.values():
             if not (peer.am_interested or peer.peer_interested):
-                self.drop(peer)  # two seeders have nothing to say to each other
+                self.drop(peer)  # neither side needs anything from the other
                 return ""
         return "too many peers"
 
@@ -407,7 +408,7 @@ class BitTorrent(Protocol):
         if self.exchange is not None:
             self.exchange.forget(peer)
 
-    # --- What is said beside pieces.
+    # --- Extension messages.
 
     def _introduce(self, peer: Neighbor) -> None:
         known = len(self.metadata.info) if self.metadata is not None else 0
@@ -430,7 +431,7 @@ class BitTorrent(Protocol):
             raise RemoteProtocolError("unknown extension")
 
     def _gossip(self, peer: Neighbor) -> None:
-        """Tell a peer of those that it has not been told of."""
+        """Send a peer the addresses of neighbors that it has not been sent yet."""
         addresses = [x.address for x in self.peers.values() if x is not peer]
         news = [one for one in addresses if one is not None and one not in peer.told]
         if news and "ut_pex" in peer.numbers and not self.is_private:
@@ -440,7 +441,7 @@ class BitTorrent(Protocol):
             number = peer.numbers["ut_pex"]
             self.ctx.send(peer.stream, extensions.peers_message(number, news))
 
-    # --- Rounds, and the way to a torrent.
+    # --- Periodic maintenance, and obtaining the metadata.
 
     def _on_round(self) -> None:
         self._timer = self.ctx.after(self.config.round_s, self._on_round)
@@ -473,7 +474,7 @@ class BitTorrent(Protocol):
         elif set(self.metadata.link.names).isdisjoint(link.names):
             self._refuse_another()
         else:
-            self.metadata.link = link  # may know one more name
+            self.metadata.link = link  # may add the second infohash
 
     def _refuse_another(self) -> None:
         reason = "this node takes part in a torrent already: start another node"
@@ -515,7 +516,7 @@ class BitTorrent(Protocol):
         self.complete.then(lambda _: operation.finish(store.read(0, metainfo.length)))
 
     def _catch_up(self, peer: Neighbor, exchange: Exchange) -> None:
-        """Say and hear what had to wait until we knew what the torrent is about."""
+        """Send and process the messages deferred until the metadata was known."""
         for index in numbers(exchange.content.pieces):
             self.ctx.send(peer.stream, m.Have(index))
         self._introduce(peer)
@@ -530,7 +531,7 @@ class BitTorrent(Protocol):
         if self.exchange is not None and not self.exchange.content.missing:
             self.complete.finish(self.exchange.content.metainfo.length)
 
-    # --- What drivers ask.
+    # --- The driver interface.
 
     def neighbors(self) -> Iterator[Edge]:
         """Yield the connected peers, and whether we upload to them."""
@@ -542,9 +543,9 @@ class BitTorrent(Protocol):
             yield from super().neighbors()
 
     def inspect(self) -> dict[str, Any]:
-        """Return what we have, and how many of the other leechers have what we lack.
+        """Return our progress, and how many other leechers have pieces that we lack.
 
-        Its role and its map of pieces are what a live view shows.
+        The live view shows the role and the piece map.
         """
         if self.exchange is None:
             nothing = {"role": "leecher", "map": "", "pieces": 0, "count": 0}

@@ -18,7 +18,7 @@ from p2pkit.protocols.bittorrent.neighbor import Neighbor
 from p2pkit.protocols.bittorrent.pieces import numbers
 
 Choice = Callable[[Sequence[int], Sequence[int], Rng], int]
-"""Picks one of some pieces; `copies` says how many peers have each piece."""
+"""A piece selection strategy; `copies` counts the peers that have each piece."""
 
 
 def rarest_first(pieces: Sequence[int], copies: Sequence[int], rng: Rng) -> int:
@@ -28,12 +28,12 @@ def rarest_first(pieces: Sequence[int], copies: Sequence[int], rng: Rng) -> int:
 
 
 def at_random(pieces: Sequence[int], copies: Sequence[int], rng: Rng) -> int:
-    """Return any."""
+    """Return a piece chosen uniformly at random."""
     return rng.choice(pieces)
 
 
 def in_order(pieces: Sequence[int], copies: Sequence[int], rng: Rng) -> int:
-    """Return the first."""
+    """Return the piece with the lowest index."""
     return pieces[0]
 
 
@@ -45,15 +45,13 @@ CHOICES: dict[Picking, Choice] = {
 
 
 class Begun:
-    """A piece of which some blocks are here or on their way, and who it comes from."""
+    """A partially downloaded piece, and the peer that it is being fetched from."""
 
     def __init__(self, requests: Sequence[Request], source: Neighbor) -> None:
         self.source: Neighbor | None = source
         self.count = len(requests)
         self.missing = dict.fromkeys(reversed(requests))
-        self.free = dict(
-            self.missing
-        )  # those that nobody was asked for, the first last
+        self.free = dict(self.missing)  # not requested yet, in reverse order
 
 
 class Picker:
@@ -72,11 +70,11 @@ class Picker:
         choose: Picking,
         rng: Rng,
     ) -> None:
-        self.fresh, self.blocks = lacking, blocks  # fresh: not begun
+        self.fresh, self.blocks = lacking, blocks  # fresh: not started
         self.choose, self.rng = choose, rng
         self.copies = [0] * count
         self.begun: dict[int, Begun] = {}
-        self.spoiled: set[int] = set()  # came false from several: now from one alone
+        self.spoiled: set[int] = set()  # corrupt once; now fetched from a single peer
         self.urgent: Sequence[int] = ()  # pieces that a player needs next, in order
 
     def next(self, peer: Neighbor) -> Request | None:
@@ -103,7 +101,7 @@ class Picker:
         return bool(peer.pieces >> index & 1) and not is_reserved
 
     def _for_player(self, peer: Neighbor) -> Request | None:
-        """Return the first block near a playhead: there, all peers share a piece."""
+        """Return the first free block near a playhead; peers share these pieces."""
         for index in self.urgent:
             if self._may_send(peer, index):
                 if self.fresh >> index & 1:
@@ -177,12 +175,12 @@ class Picker:
         return index in self.begun and not self.begun[index].missing
 
     def end(self, index: int, *, is_good: bool) -> None:
-        """Be done with a piece, or begin it anew if its hash was wrong."""
+        """Finish a piece, or make it available again if its hash was wrong."""
         del self.begun[index]
         if not is_good:
             self.fresh |= 1 << index
 
     def count(self, pieces: int, change: int) -> None:
-        """Count what one more neighbor has, or one less."""
+        """Add `change` to the availability count of each piece in a bitmask."""
         for index in numbers(pieces):
             self.copies[index] += change

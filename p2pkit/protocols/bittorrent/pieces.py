@@ -1,7 +1,8 @@
-"""Pieces: what is hashed as a whole, asked for in blocks, and had or lacked.
+"""Pieces: the unit of hashing and of availability, transferred in blocks.
 
-What it shows: who has what fits one number. Bit i stands for piece i, so that
-``theirs & ~ours`` is what a peer has and we lack, and it is 0 when there is nothing.
+What it shows: a set of pieces fits in one integer. Bit i stands for piece i, so
+``theirs & ~ours`` is what a peer has and we lack, and is 0 if there is nothing.
+
 Source: BEP 3. Read next: ``picking.py``.
 """
 
@@ -24,14 +25,14 @@ from p2pkit.protocols.bittorrent.metainfo import (
 )
 
 BLOCK_BYTES = 1 << 14
-"""What one request asks for; peers hang up on who wants more."""
+"""The size of one request; clients disconnect peers that ask for more."""
 
 HASHED_BYTES = 1 << 20
-"""Of a piece that is checked, this much is in memory at a time."""
+"""Bytes read into memory at a time while hashing a piece."""
 
 
 def numbers(pieces: int) -> list[int]:
-    """Return the numbers of some pieces, in order.
+    """Return the indices of the pieces in a bitmask, in ascending order.
 
     Examples
     --------
@@ -47,9 +48,9 @@ def numbers(pieces: int) -> list[int]:
 
 
 def row(pieces: int, count: int, width: int = 100) -> str:
-    """Return pieces as letters to look at, each for a stretch of them.
+    """Return a piece bitmask as a text bar, one character per range of pieces.
 
-    The fuller, the darker: none, up to a third, up to two, more, all.
+    Darker means fuller: none, up to a third, up to two thirds, more, all.
 
     Examples
     --------
@@ -79,7 +80,7 @@ def to_bits(pieces: int, count: int) -> bytes:
 
 
 def from_bits(bits: bytes, count: int) -> int:
-    """Return the pieces in a bitfield; `RemoteProtocolError` if it is of another size.
+    """Decode a bitfield; raise `RemoteProtocolError` if its size is wrong.
 
     Examples
     --------
@@ -103,34 +104,34 @@ def blocks(metainfo: Metainfo, index: int) -> list[Request]:
 
 
 class Store(Protocol):
-    """Where the content is, all files as one row of bytes."""
+    """Storage for the content, addressed as the concatenation of all files."""
 
     def read(self, at: int, size: int) -> bytes:
-        """Return the bytes at a place; fewer, or zeros, where nothing was written."""
+        """Return the bytes at an offset; short or zero where nothing was written."""
         ...
 
     def write(self, at: int, data: bytes) -> None:
-        """Put bytes at a place."""
+        """Write bytes at an offset."""
         ...
 
 
 class MemoryStore:
-    """Content in memory: for simulations, and for what is small."""
+    """An in-memory `Store`, for simulations and small files."""
 
     def __init__(self, content: bytes | int) -> None:
         self.content = bytearray(content)
 
     def read(self, at: int, size: int) -> bytes:
-        """Return the bytes at a place."""
+        """Return the bytes at an offset."""
         return bytes(self.content[at : at + size])
 
     def write(self, at: int, data: bytes) -> None:
-        """Put bytes at a place."""
+        """Write bytes at an offset."""
         self.content[at : at + len(data)] = data
 
 
 def piece_hash(read: Read, at: int, size: int) -> bytes:
-    """Return the SHA-1 of a stretch of content."""
+    """Return the SHA-1 of a byte range of the content."""
     hashed = sha1()
     for begin in range(at, at + size, HASHED_BYTES):
         hashed.update(read(begin, min(HASHED_BYTES, at + size - begin)))
@@ -138,9 +139,9 @@ def piece_hash(read: Read, at: int, size: int) -> bytes:
 
 
 def is_whole(metainfo: Metainfo, store: Store, index: int) -> bool:
-    """Tell whether a store has a piece, and nothing but the truth of it.
+    """Return whether a stored piece matches its hash.
 
-    In a torrent of both versions each has to say so.
+    In a hybrid torrent, the hashes of both versions must match.
     """
     if metainfo.trees and not metainfo.tree(index).is_whole(store.read, index):
         return False
@@ -150,10 +151,10 @@ def is_whole(metainfo: Metainfo, store: Store, index: int) -> bool:
 
 
 class Content:
-    """What one peer has of a torrent.
+    """One peer's local copy of a torrent's content.
 
-    `metainfo`: what the torrent is about. `store`: where the content is kept. `pieces`:
-    those that are there and verified.
+    `metainfo` describes it, `store` holds the data, and `pieces` is the bitmask of the
+    verified pieces.
     """
 
     def __init__(self, metainfo: Metainfo, store: Store, pieces: int) -> None:
@@ -163,11 +164,11 @@ class Content:
 
     @property
     def missing(self) -> int:
-        """The pieces that are not there; 0 for a seeder."""
+        """The bitmask of the missing pieces; 0 for a seeder."""
         return self.all & ~self.pieces
 
     def known(self, index: int) -> int:
-        """Return a piece's number if there is such a piece."""
+        """Return `index`; raise `RemoteProtocolError` if there is no such piece."""
         if index >= self.metainfo.count:
             raise RemoteProtocolError("no such piece")
         return index
@@ -199,12 +200,12 @@ class Content:
         return block.ljust(request.length, b"\0") if len(block) == length else b""
 
     def hashes(self, asked: HashRequest, *, with_blocks: bool) -> bytes:
-        """Return hashes of version 2; nothing if we lack them."""
+        """Return the requested version 2 hashes; empty if we lack them."""
         tree, pieces = self.trees.get(asked.root), self.pieces if with_blocks else 0
         return tree.answer(asked, self.store.read, pieces) if tree else b""
 
     def write(self, request: Request, block: bytes) -> None:
-        """Keep a block that was asked for."""
+        """Store a received block."""
         self.store.write(self._place(request), block)
 
     def digest(self, request: Request) -> bytes:
@@ -212,7 +213,7 @@ class Content:
         return piece_hash(self.store.read, self._place(request), request.length)
 
     def verify(self, index: int) -> bool:
-        """Count a piece as ours if its hash is right; return whether it is."""
+        """Check a piece's hash, mark it present if valid, and return the result."""
         is_good = is_whole(self.metainfo, self.store, index)
         self.pieces |= is_good << index
         return is_good
@@ -224,7 +225,7 @@ class Content:
 def describe_bytes(
     name: str, data: bytes, piece_length: int = 0, version: Version = "v1"
 ) -> Metainfo:
-    """Return the metainfo of a file in memory, in pieces of a length, or the usual."""
+    """Return the metainfo of an in-memory file; piece length 0 picks the default."""
     size, file = piece_length or usual_piece_length(len(data)), File((), len(data))
     return describe_store(name, size, [file], MemoryStore(data).read, version)
 
@@ -232,9 +233,9 @@ def describe_bytes(
 def describe_store(
     name: str, piece_length: int, files: Sequence[File], read: Read, version: Version
 ) -> Metainfo:
-    """Return the metainfo of files that `read` returns the content of.
+    """Return the metainfo of files whose content is available through `read`.
 
-    In version 2 and in hybrids they have to be `aligned`.
+    For version 2 and hybrid torrents, the files must be `aligned`.
     """
     length, hashes = sum(one.length for one in files), list[bytes]()
     if version != "v2":

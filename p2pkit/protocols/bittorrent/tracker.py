@@ -3,9 +3,9 @@
 What it shows: a central server is simple and exact, and sees which peer wants what. It
 never touches the content, so a small machine can serve a million peers.
 Source: BEP 3 (trackers), BEP 23 and BEP 7 (compact lists of peers, of IPv4 and IPv6),
-BEP 48 (scrape). Simplified: a peer is listed at the host that it asks from, whatever it
-says of itself.
-Read next: ``udp_tracker.py`` has the same questions in datagrams; ``extensions.py``,
+BEP 48 (scrape). Simplified: a peer is listed under its source IP address, whatever it
+claims.
+Read next: ``udp_tracker.py`` has the same requests over UDP; ``extensions.py``,
 where peers find each other without it.
 """
 
@@ -40,20 +40,20 @@ from p2pkit.protocols.http import HttpFraming
 
 
 class Ask(Message, frozen=True):
-    """A question over HTTP: ``/announce`` or ``/scrape``, with what it is about."""
+    """An HTTP request for ``/announce`` or ``/scrape``, with its query string."""
 
     target: str
 
 
 class Answer(Message, frozen=True):
-    """A bencoded dictionary, or a status that says why there is none."""
+    """An HTTP response: a bencoded dictionary, or an error status."""
 
     status: int
     body: bytes
 
 
 class Tracking(Event, frozen=True):
-    """The tracker is there; torrents have to name one of its addresses."""
+    """The tracker is listening; torrents must name one of these URLs."""
 
     announce: str
     udp: str
@@ -62,20 +62,20 @@ class Tracking(Event, frozen=True):
 class TrackerConfig(Settings, frozen=True, kw_only=True):
     """Settings of a tracker."""
 
-    # How often peers shall ask again; after twice that they are taken off the list
+    # The announce interval; peers expire after twice this time
     interval_s: Annotated[int, Meta(ge=1)] = 60
-    # Torrents that are remembered, and peers of each; the newest stay
+    # Maximum torrents, and peers per torrent; the oldest are evicted
     max_torrents: Annotated[int, Meta(ge=1)] = 10_000
     max_peers: Annotated[int, Meta(ge=1)] = 1_000
 
 
 class TrackerCodec:
-    """HTTP as far as trackers need it, and what ``udp_tracker.py`` has."""
+    """A codec for the HTTP subset that trackers need, and for ``udp_tracker.py``."""
 
     max_bytes = 1 << 16
 
     def encode(self, message: Any) -> bytes:
-        """Return the bytes of a question or an answer."""
+        """Encode a request or a response."""
         if not isinstance(message, Ask | Answer):
             return udp.encode(message)
         if isinstance(message, Ask):
@@ -86,7 +86,7 @@ class TrackerCodec:
         return (head + length).encode() + message.body
 
     def decode(self, data: bytes) -> Any:
-        """Return the question or answer in `data`."""
+        """Decode the request or response in `data`."""
         if not data.startswith((b"GET ", b"HTTP/")):
             return udp.decode(data)
         head, _, body = data.partition(b"\r\n\r\n")
@@ -137,7 +137,7 @@ class Tracker(Protocol):
         if not isinstance(message, Ask):
             raise RemoteProtocolError("no question")
         url = urlsplit(message.target)
-        # An infohash is any twenty bytes: this encoding has a letter for each byte.
+        # An infohash is 20 arbitrary bytes; latin-1 maps each byte to one character.
         said = parse_qs(url.query, encoding="latin-1")
         infohashes = [one.encode("latin-1") for one in said.get("info_hash", [])]
         answer = Answer(404, b"ask /announce or /scrape")
@@ -200,7 +200,7 @@ class Tracker(Protocol):
             peer, event = (sender[0], message.port or sender[1]), message.event
             said = udp.EVENTS[event] if event < len(udp.EVENTS) else ""
             want = message.want if message.want >= 0 else MOST_TOLD
-            is_six = ":" in sender[0]  # the datagram says which addresses are answered
+            is_six = ":" in sender[0]  # reply with peers of the sender's IP version
             listed = self._list(message.infohash, peer, message.left, said, want)
             found = packed(listed)[is_six]
             seeders, _, leechers = self._counts(message.infohash)
@@ -209,19 +209,19 @@ class Tracker(Protocol):
             self.ctx.send(sender, answer)
 
     def _connection(self, sender: Address, minute: int) -> bytes:
-        """Return what only this host is told: nothing has to be remembered.
+        """Return a host's connection id: a keyed hash, so no state is needed.
 
-        The port is left out, for libtorrent uses one connection from all its sockets.
+        The port is left out, because libtorrent uses one id from all its sockets.
         """
         said = f"{sender[0]} {minute}".encode()
         return b"\xff" + sha1(self._secret + said).digest()[:7]
 
-    # --- The list.
+    # --- The peer lists.
 
     def _list(
         self, infohash: bytes, peer: Address, left: int, event: str, want: int
     ) -> list[Address]:
-        """List a peer, and return others."""
+        """Record a peer's announce, and return a sample of the other peers."""
         peers = self._peers(infohash)
         peers.pop(peer, None)
         others = list(peers)
@@ -233,7 +233,7 @@ class Tracker(Protocol):
         return self.ctx.rng.sample(others, count)
 
     def _peers(self, infohash: bytes) -> Recent[Address, tuple[float, int]]:
-        """Return who is listed, without those that have not asked for too long."""
+        """Return a torrent's peers, after removing those that have expired."""
         if infohash not in self.torrents:
             self.torrents.put(infohash, Recent(self.config.max_peers))
         peers = self.torrents[infohash]
@@ -243,14 +243,14 @@ class Tracker(Protocol):
         return peers
 
     def _counts(self, infohash: bytes) -> tuple[int, int, int]:
-        """Return how many seed, how many have got all of it, and how many get it."""
+        """Return the numbers of seeders, completed downloads and leechers."""
         left = [one for _, one in self.torrents.get(infohash, {}).values()]
         seeders = left.count(0)
         return seeders, self.downloads.get(infohash, 0), len(left) - seeders
 
 
 class TrackerReply(NamedTuple):
-    """What a tracker answers to an announce."""
+    """A tracker's response to an announce."""
 
     peers: list[Address]
     interval_s: float = 0.0
@@ -283,7 +283,7 @@ def read_reply(body: bytes) -> TrackerReply:
 
 
 def _listed(peers: list[Any]) -> Iterator[Address]:
-    """Yield the peers in dictionaries; those with names instead of addresses not."""
+    """Yield the peers of a non-compact list, skipping those with host names."""
     for one in peers:
         host, port = (
             (one.get(b"ip"), one.get(b"port")) if isinstance(one, dict) else (b"", 0)
@@ -294,6 +294,6 @@ def _listed(peers: list[Any]) -> Iterator[Address]:
 
 
 def _whole(said: str | None, usual: int = 0) -> int:
-    """Return a number that somebody wrote, or the usual one."""
+    """Parse a non-negative integer parameter, or return the default."""
     is_number = said is not None and said.isascii() and said.isdigit()
     return int(said[:18]) if said is not None and is_number else usual

@@ -18,27 +18,27 @@ from msgspec.structs import astuple
 from p2pkit.core import Message, RemoteProtocolError
 
 FIRST = bytes.fromhex("0000041727101980")
-"""The connection of who has none yet."""
+"""The magic constant sent as the connection id of a `Connect` request."""
 
 CONNECTION_S = 60.0
-"""How long a connection is given out; it is good for two minutes at least."""
+"""How long one connection id is issued; it stays valid for two minutes or more."""
 
 EVENTS = ("", "completed", "started", "stopped")
-"""By their numbers here: what an announcement may be about."""
+"""The announce events, indexed by their number on the wire."""
 
 MOST_SCRAPED = 74
-"""Torrents in one question: the answer fits a datagram that no link cuts."""
+"""Maximum torrents per scrape, so that the reply is never fragmented."""
 
 
 class Connect(Message, frozen=True):
-    """Give me a connection; `tid` is what the answer repeats."""
+    """A request for a connection id; the reply echoes the transaction id `tid`."""
 
     connection: bytes
     tid: bytes
 
 
 class Announce(Message, frozen=True):
-    """I take part in this torrent: name others."""
+    """A request to be listed for a torrent and to receive its other peers."""
 
     connection: bytes
     tid: bytes
@@ -48,14 +48,14 @@ class Announce(Message, frozen=True):
     left: int
     uploaded: int
     event: int
-    host: int  # asked to be listed at; trackers take the sender's
+    host: int  # the IP address to list; trackers use the sender's instead
     key: int
-    want: int  # how many peers; -1 for as many as is usual
+    want: int  # number of peers wanted; -1 for the default
     port: int
 
 
 class Scrape(Message, frozen=True):
-    """How many take part in these torrents? Twenty bytes each."""
+    """A request for the peer counts of torrents, by their 20-byte infohashes."""
 
     connection: bytes
     tid: bytes
@@ -63,14 +63,14 @@ class Scrape(Message, frozen=True):
 
 
 class Connected(Message, frozen=True):
-    """The connection to name from now on, for a minute."""
+    """The connection id to use in requests for the next minute."""
 
     tid: bytes
     connection: bytes
 
 
 class Announced(Message, frozen=True):
-    """Ask again after so many seconds; six bytes a peer, 18 where we talk by IPv6."""
+    """The reply to an `Announce`; each peer takes 6 bytes, or 18 over IPv6."""
 
     tid: bytes
     interval_s: int
@@ -80,29 +80,29 @@ class Announced(Message, frozen=True):
 
 
 class Scraped(Message, frozen=True):
-    """Of each torrent three numbers: seeders, downloads so far, leechers."""
+    """The reply to a `Scrape`: seeders, downloads and leechers of each torrent."""
 
     tid: bytes
     counts: bytes
 
 
 class Refused(Message, frozen=True):
-    """No, and why."""
+    """An error reply with its reason."""
 
     tid: bytes
     reason: bytes
 
 
 def packed_counts(counts: Sequence[tuple[int, int, int]]) -> bytes:
-    """Return what `Scraped` says of some torrents."""
+    """Encode the counts of several torrents for a `Scraped` reply."""
     return b"".join(struct.pack("!III", *one) for one in counts)
 
 
-# The wire: fields one after the other, with the message's number before its `tid`.
+# Wire format: the fields in order, with the action number before the `tid`.
 
 QUESTIONS: tuple[type[Any], ...] = Connect, Announce, Scrape
 ANSWERS: tuple[type[Any], ...] = Connected, Announced, Scraped, Refused
-"""Each at the place that is its number."""
+"""The message types, indexed by their action number."""
 
 FORMATS: dict[type[Any], struct.Struct] = {
     Connect: struct.Struct("!8sI4s"),
@@ -113,14 +113,14 @@ FORMATS: dict[type[Any], struct.Struct] = {
     Scraped: struct.Struct("!I4s"),
     Refused: struct.Struct("!I4s"),
 }
-"""Without the bytes of any length that some end in."""
+"""The fixed-size part of each message, without any variable-length tail."""
 
 TAILS: dict[type[Any], int] = {Scrape: 20, Announced: 6, Scraped: 12, Refused: 1}
-"""Messages that end in any number of items, and the bytes of one."""
+"""The messages that end in a list of items, and the size of one item in bytes."""
 
 
 def encode(message: Any) -> bytes:
-    """Return the datagram of a question or an answer."""
+    """Encode a request or a response as a datagram."""
     kind, fields = type(message), list(astuple(message))
     tail = fields.pop() if kind in TAILS else b""
     is_question = kind in QUESTIONS
@@ -130,10 +130,10 @@ def encode(message: Any) -> bytes:
 
 
 def decode(data: bytes) -> Any:
-    """Return the question or answer in a datagram.
+    """Decode the request or response in a datagram.
 
-    An answer begins with its number, and a question with a connection, which is larger
-    than any number.
+    A response begins with its action number, and a request with a connection id, which
+    is larger than any action number.
     """
     is_question = data[:4] > b"\0\0\0\3"
     number = int.from_bytes(data[8 * is_question :][:4], "big")
@@ -149,7 +149,7 @@ def decode(data: bytes) -> Any:
 
 
 def _is_whole(kind: type[Any], data: bytes) -> bool:
-    """Tell whether a datagram is as long as its kind, and opens as it has to."""
+    """Return whether a datagram has the length and prefix that its type requires."""
     more = len(data) - FORMATS[kind].size
     if kind is Connect and not data.startswith(FIRST):
         return False

@@ -19,7 +19,7 @@ from p2pkit.core import LocalProtocolError, RemoteProtocolError
 from p2pkit.protocols.bittorrent import lenient
 
 MAX_TORRENT_BYTES = 1 << 25
-"""32 MiB describe some terabytes."""
+"""Maximum torrent file size; 32 MiB can describe several terabytes."""
 
 MAX_VALUES = 5_000_000
 """Maximum bencoded values in a torrent; this bounds the memory for decoding."""
@@ -27,7 +27,7 @@ MAX_VALUES = 5_000_000
 MAX_FILES, MAX_FOLDERS, MAX_DEPTH, MAX_NOTES = 100_000, 200_000, 100, 20
 MAX_PIECE_BYTES = 1 << 30
 MIN_TREE_BYTES = 1 << 14
-"""Version 2 has a hash for every so many bytes."""
+"""Minimum piece length in version 2, which has one hash per 16 KiB block."""
 
 MAX_PIECES = 1 << 20
 """More would not fit the longest bitfield that we accept."""
@@ -38,25 +38,25 @@ SHA256 = "1220"
 BITCOMET_PADDING = b"_____padding_file_"
 
 MAX_NAME_BYTES, SHORTENED_BYTES = 255, 240
-"""The longest name that file systems accept, and what longer ones are cut to."""
+"""The longest name that file systems accept, and the length of truncated names."""
 
 
 class File(Struct, frozen=True):
     """One file: its path below the torrent's name, empty if it is the only one.
 
-    Padding lets the next file begin with a piece; it is zeros that are not stored.
+    A padding file aligns the next file to a piece; its zeros are not stored.
     """
 
     path: tuple[str, ...]
     length: int
     is_padding: bool = False
-    root: bytes = b""  # of its hashes in version 2
+    root: bytes = b""  # its Merkle root in version 2
     is_executable: bool = False
     link: tuple[str, ...] | None = None  # a symlink's target, below the torrent's name
 
 
 def dictionary(data: bytes) -> dict[bytes, Any]:
-    """Return the dictionary in some bytes."""
+    """Decode a bencoded dictionary, enforcing the size limits."""
     require_size(len(data))
     if sum(map(data.count, b"ldi:")) > MAX_VALUES:  # each value has one of these
         _refuse(f"it has more than {MAX_VALUES:,} values")
@@ -95,7 +95,7 @@ def web_seeds(whole: dict[bytes, Any]) -> tuple[str, ...]:
 
 
 def info(data: bytes) -> dict[bytes, Any]:
-    """Return an info dictionary whose name, pieces and piece length can be used."""
+    """Decode an info dictionary, validating its name, pieces and piece length."""
     said = dictionary(data)
     version, size = said.get(b"meta version", 1), said.get(b"piece length")
     if version not in (1, 2):
@@ -136,13 +136,13 @@ def require_hashes(said: dict[bytes, Any], length: int) -> None:
 
 
 def require_layers(are_right: bool) -> None:
-    """Raise `LocalProtocolError` if hashes of version 2 are not those of its files."""
+    """Raise `LocalProtocolError` if the piece layers do not match the file roots."""
     if not are_right:
         _refuse("the hashes of its pieces do not fit those of its files")
 
 
 def layers(whole: dict[bytes, Any]) -> dict[bytes, bytes]:
-    """Return the hashes of pieces, by the root of their file, of version 2."""
+    """Return the version 2 piece layers, by the root hash of their file."""
     said = whole.get(b"piece layers")
     if not isinstance(said, dict):
         return {}
@@ -162,7 +162,7 @@ class Listing:
         self._copies: dict[tuple[int, str], int] = {}
 
     def name(self, part: Any, otherwise: str = "_") -> str:
-        """Return one part of a path as a name that a file can have."""
+        """Return one path component, sanitized for use as a file name."""
         if not isinstance(part, bytes):
             _refuse("a file name is not a string")
         given = part.decode(errors="replace")
@@ -240,7 +240,8 @@ class Listing:
     def _target(self, path: tuple[str, ...], parts: Any) -> tuple[str, ...] | None:
         """Return a link's target below the torrent's folder; None if it has none.
 
-        BEP 47 counts from that folder. With ``..`` it can only count from the link.
+        In BEP 47 it is relative to that folder; one with ``..`` is relative to the
+        link.
         """
         if not isinstance(parts, list) or not 0 < len(parts) <= MAX_DEPTH:
             return None
@@ -255,7 +256,7 @@ class Listing:
         return tuple(found) if parts[0] else None
 
     def _unique(self, path: list[str]) -> tuple[str, ...]:
-        """Enter a path; a name that is taken gets a number before its extension."""
+        """Register a path; a name that is taken gets a number before its extension."""
         folder = 0
         for at, name in enumerate(path):
             is_file, key = at == len(path) - 1, (folder, name)
@@ -280,7 +281,7 @@ class Listing:
 
 
 def shortened(name: str, size: int = SHORTENED_BYTES) -> str:
-    """Return a name cut to so many bytes, with its extension."""
+    """Return a name truncated to `size` bytes, keeping its extension."""
     if len(name.encode()) <= size:
         return name
     suffix = PurePosixPath(name).suffix if "." in name[-10:] else ""
@@ -300,10 +301,10 @@ def _length(one: dict[bytes, Any]) -> int:
 
 
 def infohashes(topics: Sequence[str]) -> tuple[bytes, bytes]:
-    """Return the infohash of each version among the topics of a magnet link.
+    """Return the version 1 and version 2 infohashes in a magnet link's topics.
 
-    That of version 1 is hexadecimal or in base 32; without it, it is the beginning of
-    the other one. That of version 2 is empty if there is none.
+    The first is given in hexadecimal or base 32; if absent, it is the first 20 bytes of
+    the second. The second is empty if absent.
     """
     first = second = b""
     for one in topics:

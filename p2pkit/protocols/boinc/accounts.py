@@ -1,7 +1,7 @@
-"""Accounts: an e-mail address and a password buy a key, which every request carries.
+"""Accounts: an e-mail address and a password yield a key that authenticates requests.
 
 What it shows: identities are free. A banned user can be back in a second, so trust has
-to be earned by work, and cannot be something that a newcomer has.
+to be earned by work and cannot be granted to a newcomer.
 Source: BOINC's web RPCs ``create_account.php`` and ``lookup_account.php``.
 Read next: ``rpc.py``.
 """
@@ -14,18 +14,18 @@ from p2pkit.protocols.boinc.database import Account, Database
 from p2pkit.protocols.boinc.wire import element
 
 NOT_FOUND, BAD_ADDRESS, BAD_PASSWORD, CLOSED = -136, -205, -206, -208
-"""BOINC's numbers for errors."""
+"""BOINC's error codes."""
 
 MAX_ADDRESS = 254
 
 
 def token(secret: bytes, *words: str) -> str:
-    """Return what only the owner of the secret can make of these words."""
+    """Return an HMAC of the strings, which only the secret's owner can compute."""
     return hmac.digest(secret, "\0".join(words).encode(), "sha256")[:16].hex()
 
 
 class Accounts:
-    """Who may ask for work; `guest_key` is the key that a project hands round."""
+    """The accounts that may request work; `guest_key` is a shared one's key."""
 
     def __init__(self, db: Database, secret: bytes, most: int) -> None:
         self.db, self.secret, self.most = db, secret, most
@@ -34,7 +34,7 @@ class Accounts:
         self.by_key[self.guest_key] = "guest"
 
     def create(self, form: dict[str, str]) -> str:
-        """Make an account; asking again with the same password finds it."""
+        """Create an account; repeating this with the same password returns it."""
         new = self._described(form)
         if "@" not in new.name or len(new.name) > MAX_ADDRESS:
             return _error(BAD_ADDRESS, "That is no e-mail address.")

@@ -29,11 +29,11 @@ from p2pkit.protocols.boinc.volunteer import Attachment, Volunteer
 from p2pkit.protocols.http import Request, Response
 
 SEEK_S, JOIN_S = 5.0, 20.0
-"""How long one contact is tried, and after how long joining is said to have failed."""
+"""The timeout for each contact, and for joining as a whole."""
 
 
 class Client:
-    """The calling side of a node; it has a `volunteer` once it knows a project."""
+    """The client side of a node; it has a `volunteer` once it knows a project."""
 
     def __init__(self, ctx: StreamContext, machine: Machine) -> None:
         self.ctx, self.machine = ctx, machine
@@ -69,11 +69,11 @@ class Client:
         self._session.on_response(response)
 
     def on_connected(self, peer: Address) -> bool:
-        """Take a new stream if we have opened it; tell whether we have."""
+        """Handle a new stream if we opened it, and return whether we did."""
         if self._session and peer == self._session.address:
             self._session.on_connected()
             return True
-        if peer in self.contacts:  # given up meanwhile
+        if peer in self.contacts:  # this attempt was abandoned in the meantime
             self.ctx.close(peer)
         return peer in self.contacts
 
@@ -90,7 +90,7 @@ class Client:
         }  # fmt: skip
 
     def _seek(self, turn: int) -> None:
-        """Ask one contact after the other for the master page."""
+        """Request the master page from each contact in turn."""
         if self.volunteer is None:
             if self._session:
                 self._session.end()

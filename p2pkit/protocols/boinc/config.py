@@ -1,4 +1,4 @@
-"""Settings: the rules of a project, and what kind of crowd our volunteers are."""
+"""Settings: a project's policies, and the makeup of its volunteer population."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from p2pkit.core import LocalProtocolError
 from p2pkit.core.aliases import OddsAliases
 
 MAX_FILE_BYTES = 2 << 20
-"""Longest program, input or output: each travels in one message."""
+"""Maximum size of a program, input or output, each of which is sent as one message."""
 
 MEAN_GFLOPS = 1 / 0.1734
 """Speed of an average volunteer; ``machine.py`` has the source."""
 
 FLAWS = "slow", "lying", "colluding", "vanishing", "greedy"
-"""What a volunteer is that is not ``honest``; each is a setting, a share of all."""
+"""The volunteer kinds other than ``honest``; a setting gives the share of each."""
 
 Probability = Annotated[float, Meta(ge=0, le=1)]
 Positive = Annotated[float, Meta(gt=0, le=1e9)]
@@ -26,37 +26,37 @@ Count = Annotated[int, Meta(ge=1)]
 class BoincConfig(OddsAliases, frozen=True, kw_only=True):
     """Settings of a project and of its volunteers."""
 
-    # So many equal results decide a unit: the majority of 2 * quorum - 1
+    # Matching results needed to accept a unit: a majority of 2 * quorum - 1
     quorum: Annotated[int, Meta(ge=1, le=10)] = 2
-    # Whether all hosts of an account have one vote together
+    # Whether all hosts of an account share a single vote
     one_per_account: bool = False
-    # When a task is issued again; see `allowed_s`
+    # Time after which a task is reissued; see `allowed_s`
     deadline_s: Positive | None = None
     # Copies beyond the quorum for hosts with nothing else to do; see `spare_copies`
     backups: Annotated[int, Meta(ge=0, le=30)] | None = None
-    # Whether hosts with a good record work unchecked, and those with a bad one go
+    # Adaptive replication: skip checks for reliable hosts, and ban unreliable ones
     adaptive: bool = False
-    trust_after: Count = 10  # confirmed results in a row, as in BOINC
+    trust_after: Count = 10  # consecutive confirmed results, as in BOINC
     audit_probability: Probability = 0.05  # of replicating a trusted host's unit
-    ban_after: Count = 3  # more results outvoted than confirmed
-    # Whether all copies of a unit go to the same system and make of processor
+    ban_after: Count = 3  # excess of outvoted over confirmed results
+    # Whether all copies of a unit go to the same OS and CPU vendor
     homogeneous: bool = False
     spot_probability: Probability = 0.0  # of the project recomputing a result
     credit: Literal["fixed", "least", "claimed"] = "fixed"
     gflop: Positive = 0.1  # estimated work of a unit; credit is counted in GFLOP too
-    per_host: Annotated[int, Meta(ge=1, le=100)] = 4  # tasks at a time
+    per_host: Annotated[int, Meta(ge=1, le=100)] = 4  # maximum tasks at a time
     max_output_bytes: Annotated[int, Meta(ge=1, le=MAX_FILE_BYTES)] = 1 << 20
-    max_hosts: Count = 100_000  # and as many accounts
+    max_hosts: Count = 100_000  # also the maximum number of accounts
 
     slow: Probability = 0.0  # compute at a tenth of their speed
-    lying: Probability = 0.0  # each makes up wrong results of its own
-    colluding: Probability = 0.0  # all make up the same wrong result
-    vanishing: Probability = 0.0  # leave for good in the middle of a task
+    lying: Probability = 0.0  # return wrong results, each different
+    colluding: Probability = 0.0  # all return the same wrong result
+    vanishing: Probability = 0.0  # leave permanently in the middle of a task
     greedy: Probability = 0.0  # compute correctly, and claim ten times the work
     lie_probability: Probability = 1.0  # of a liar or colluder lying about a task
     honest_for: Annotated[int, Meta(ge=0)] = 0  # tasks before its first lie
-    platforms: Count = 1  # makes of processor; each rounds differently
-    gflops: Positive | None = None  # speed of all; drawn for each if not given
+    platforms: Count = 1  # CPU vendors; each rounds differently
+    gflops: Positive | None = None  # speed of every host; random if not given
     churn: bool = False  # whether machines are switched off and on
 
     def __post_init__(self) -> None:
@@ -81,7 +81,7 @@ class BoincConfig(OddsAliases, frozen=True, kw_only=True):
 
     @property
     def spare_copies(self) -> int:
-        """The backups; if not set none, but 16 with churn, where hosts stay away."""
+        """The number of backup copies; by default 0, or 16 with churn."""
         return 16 * self.churn if self.backups is None else self.backups
 
     @property

@@ -1,8 +1,8 @@
-"""The project's memory: accounts, hosts, batches, work units and their tasks.
+"""The project's database: accounts, hosts, batches, work units and their tasks.
 
 What it shows: how a server survives being killed. All that a request changes is
-committed at once, before the answer leaves. So a host never receives what the project
-could forget, and a host without a response retries.
+committed at once, before the response is sent. So a host never receives what the
+project could forget, and a host without a response retries.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ class Account(Struct, tag=True):
 class Host(Struct, tag=True):
     name: int
     account: str
-    platform: str = ""  # hosts of one platform round alike
-    gflops: float = 1.0  # its speed, as it says
+    platform: str = ""  # hosts of one platform round identically
+    gflops: float = 1.0  # its self-reported speed
     seqno: int = 0  # of its latest request
-    confirmed: int = 0  # results that somebody else agreed with
+    confirmed: int = 0  # results that another host agreed with
     outvoted: int = 0
     streak: int = 0  # confirmed since it was last outvoted
     credit: float = 0.0
@@ -45,24 +45,24 @@ class Batch(Struct, tag=True):
 
 
 class Task(Struct):
-    """One copy of a unit at one host; BOINC calls it a result."""
+    """One copy of a work unit, assigned to one host; BOINC calls it a result."""
 
     name: str
     unit: str
     host: int
     sent_s: float
-    expected_s: float  # when it ends if its host stays on
+    expected_s: float  # its expected end if the host stays on
     state: TaskState = "running"
     ended_s: float | None = None
     output: bytes = b""
     is_uploaded: bool = False
-    is_scored: bool = False  # whether it has entered its host's record
+    is_scored: bool = False  # whether it is counted in its host's statistics
     claim: float = 0.0
     credit: float = 0.0
 
 
 class Unit(Struct, tag=True):
-    """One input of a batch."""
+    """A work unit: one input of a batch."""
 
     name: str
     batch: str
@@ -88,7 +88,7 @@ Row = Account | Host | Batch | Unit
 
 
 class Database:
-    """Rows by name, and what has changed; `write` is where a disk is plugged in."""
+    """In-memory tables with change tracking; set `write` to persist the changes."""
 
     def __init__(self, ctx: Context, rows: Iterable[Row] = ()) -> None:
         self.ctx = ctx
@@ -112,7 +112,7 @@ class Database:
         self._ahead_s = max(0.0, max(times_s, default=0.0) - ctx.now())
 
     def now(self) -> float:
-        """Return the project's time, which a new process takes up where it stopped."""
+        """Return the project's time, which continues across process restarts."""
         return self.ctx.now() + self._ahead_s
 
     def rows(self) -> list[Row]:
@@ -125,7 +125,7 @@ class Database:
         return [self.units[f"{batch}_{i}"] for i in range(self.batches[batch].size)]
 
     def put(self, row: Row, *events: Event) -> None:
-        """Note a new or changed row, and what to report once it is stored."""
+        """Record a new or changed row, and the events to emit after the commit."""
         self._tables[type(row)][row.name] = self._changed[id(row)] = row
         self._events += events
 

@@ -1,4 +1,4 @@
-"""What a project reports; each event is emitted after its cause has been stored."""
+"""A project's events; each is emitted after its cause has been committed."""
 
 from __future__ import annotations
 
@@ -21,21 +21,21 @@ class TaskFailed(Event, frozen=True):
 
 
 class Accepted(Event, frozen=True):
-    """A unit has its result, on the word of these hosts; a ban may reopen it."""
+    """A unit's result was accepted from these hosts; a ban may reopen it."""
 
     unit: str
     hosts: tuple[int, ...]
 
 
 class GivenUp(Event, frozen=True):
-    """A unit will have no result."""
+    """A unit has failed permanently and will have no result."""
 
     unit: str
     why: str
 
 
 class Credited(Event, frozen=True):
-    """A host got credit for a task; it is negative where it was taken back."""
+    """A host was granted credit for a task; a negative amount revokes credit."""
 
     task: str
     host: int
@@ -49,13 +49,13 @@ class Banned(Event, frozen=True):
 
 
 class Starved(Event, frozen=True):
-    """Units are open, nothing runs, and no host may have them."""
+    """Units are open, but no task is running and no host is eligible for one."""
 
     why: str
 
 
 class Refused(Event, frozen=True):
-    """A request broke a rule: the name of its counter, and a sentence."""
+    """A request was rejected; `reason` names its counter, and `why` explains it."""
 
     reason: str
     why: str

@@ -1,4 +1,4 @@
-"""Files: how a task is described, fetched, and its output handed in.
+"""File transfer: task descriptions, downloads of inputs, and uploads of outputs.
 
 What it shows: no volunteer may fill the project's disk. A task comes with a certificate
 for one file of a bounded size. Transfers in both directions are resumable.
@@ -18,13 +18,13 @@ from p2pkit.protocols.boinc.wire import Refusal, checksum, element, number, text
 from p2pkit.protocols.http import Response, read_range
 
 VERSION = 100
-"""Of every program: each batch is an application of its own."""
+"""The version number of every program; each batch is a separate application."""
 
 BOUNDS = {"rsc_fpops_bound": 1e19, "rsc_memory_bound": 1e8, "rsc_disk_bound": 1e8}
-"""A client ends a task that goes beyond these; a wrong estimate should not end one."""
+"""Limits at which a client aborts a task; generous, as the estimate may be wrong."""
 
 AGAIN, GIVE_UP = 1, -1
-"""Status of an upload that was refused."""
+"""Status codes of a rejected upload: transient and permanent."""
 
 TRANSIENT = "upload out of order", "upload damaged"
 
@@ -83,7 +83,7 @@ class Files:
         return Response(206, data[span[0] : span[1]], (("Content-Range", said),))
 
     def upload(self, body: bytes) -> str:
-        """Take an output or a part of one, or say how much of it is here."""
+        """Store all or part of an output, or report how much has been received."""
         head, _, data = body.partition(b"<data>\n")
         xml = head.decode(errors="replace")
         if asked := text(xml, "get_file_size"):
@@ -132,5 +132,5 @@ def _download(url: str, name: str, data: bytes, *more: str) -> str:
 
 
 def _copied(name: str, to: str) -> str:
-    """Refer to a file as a plain copy, which needs no BOINC library to be opened."""
+    """Return a file reference with ``copy_file``, so no BOINC library is needed."""
     return element("file_ref", element("copy_file"), file_name=name, open_name=to)

@@ -1,4 +1,4 @@
-"""A volunteer's machine: how fast it is, when it is on, and what its owner is up to.
+"""A volunteer's machine: its speed, its availability, and its owner's behavior.
 
 What it shows: volunteers differ by orders of magnitude. Most absences take minutes and
 a few take months, so no deadline fits them all.
@@ -24,11 +24,12 @@ ON_HOURS = 2.964, 0.393  # Weibull: scale and shape
 OFF_HOURS = -0.586, 2.844  # log-normal: mu and sigma
 
 SLOWER, GREEDIER, LEAVE_PROBABILITY = 10, 10, 0.25
-"""What the slow lose, what the greedy claim, and that a task is a vanisher's last."""
+"""Slowdown of slow hosts; overclaim of greedy ones; per-task probability of
+vanishing."""
 
 
 class Machine:
-    """One machine of the crowd that the settings describe."""
+    """One simulated machine, drawn from the population that the settings describe."""
 
     def __init__(self, config: BoincConfig, rng: Rng) -> None:
         self.config, self.rng = config, rng
@@ -53,7 +54,7 @@ class Machine:
         self.kind = kind
 
     def takes_s(self, now_s: float, work_s: float) -> float:
-        """Return how long it is until the machine has been on for `work_s`."""
+        """Return the elapsed time until the machine has been on for `work_s`."""
         sessions = self._sessions(now_s)
         while True:
             on_s, off_s = next(sessions)
@@ -78,7 +79,7 @@ class Machine:
         return work_s * (GREEDIER if self.kind == "greedy" else 1)
 
     def hands_in(self, output: bytes) -> bytes:
-        """Return what becomes of a correct output on this machine."""
+        """Return the output that this machine reports in place of the correct one."""
         self.computed += 1
         if self.platform:
             output = _altered(output, lambda x: _rounded(x, self.platform))
@@ -91,7 +92,7 @@ class Machine:
         return lie if lie != output else values.dumps(off)
 
     def _sessions(self, from_s: float) -> Iterator[tuple[float, float]]:
-        """Yield the times in which the machine is on, drawing them as needed."""
+        """Yield the intervals in which the machine is on, sampling them lazily."""
         times_s, rng = self._switches_s, self.rng
         at = (bisect_right(times_s, from_s) - 1) // 2 * 2
         while True:
@@ -104,7 +105,7 @@ class Machine:
 
 
 def kinds_of(config: BoincConfig, size: int) -> list[str]:
-    """Return a crowd with exact shares; by chance a small one often has no liar."""
+    """Return host kinds in exact shares, since a small sample often has no liar."""
     kinds, share = list[str](), 0.0
     for flaw in FLAWS:
         share += getattr(config, flaw)

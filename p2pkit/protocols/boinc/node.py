@@ -1,4 +1,4 @@
-"""One node: the project if it begins alone, and else a volunteer."""
+"""A BOINC node: the project if it starts without contacts, otherwise a volunteer."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Boinc(Protocol):
         self._client, self._server = Client(ctx, self.machine), Server(ctx)
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
-        """Attach to the project that the contacts lead to; without any, be one."""
+        """Attach to the project behind the contacts; without any, become one."""
         self.contacts = [one for one in contacts if one != self.ctx.me.address]
         if not (self.contacts or self.project or self._client.volunteer):
             self.found(self.ctx.rng.randbytes(32))
@@ -62,7 +62,7 @@ class Boinc(Protocol):
         return {"url": self._own().url, "key": self._own().accounts.guest_key}
 
     def submit(self, program: bytes, inputs: Sequence[bytes]) -> str:
-        """Have a program run on each input; return the name of the batch."""
+        """Submit a program to run on each input; return the name of the batch."""
         project = self._own()
         return project.submit(f"batch{len(project.db.batches)}", program, inputs)
 
@@ -71,7 +71,7 @@ class Boinc(Protocol):
         return self._own().db.left[batch]
 
     def starved(self, gone: int = 0) -> str:
-        """Return why no unit can proceed if `gone` hosts never return, if so."""
+        """Return why no unit can progress without `gone` hosts; else empty."""
         return self._own().scheduler.starved(gone)
 
     def units(self, batch: str) -> list[Unit]:
@@ -84,15 +84,15 @@ class Boinc(Protocol):
         return [msgspec.structs.replace(one) for one in self._own().db.hosts.values()]
 
     def cancel(self, batch: str, why: str = "it was canceled") -> None:
-        """Give up what is left of a batch."""
+        """Cancel the unfinished units of a batch."""
         self._own().cancel(batch, why)
 
     def become(self, kind: str) -> None:
-        """Be honest from now on, or slow, lying, colluding, vanishing or greedy."""
+        """Set the behavior: honest, slow, lying, colluding, vanishing or greedy."""
         self.machine.become(kind)
 
     def capacity(self, from_s: float, until_s: float) -> float:
-        """Return the GFLOP that this machine's speed and uptime allowed in a time."""
+        """Return the GFLOP that speed and uptime allowed in an interval."""
         return self.machine.capacity(from_s, until_s)
 
     def receive(self, sender: Address, message: Request | Response) -> None:

@@ -1,6 +1,6 @@
-"""A project: its keys, its batches, and the parts that work on its database.
+"""A project: its keys, its batches, and the components that use its database.
 
-Read next: ``server.py`` puts it on the web.
+Read next: ``server.py``, which serves it over HTTP.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from p2pkit.protocols.boinc.wire import Refusal
 
 
 class Project:
-    """All of its keys follow from `secret`."""
+    """A BOINC project, whose keys are all derived from `secret`."""
 
     def __init__(
         self, db: Database, config: BoincConfig, secret: bytes, machine: Machine
@@ -37,18 +37,18 @@ class Project:
         self.validator = Validator(db, config, self._compute)
         self.validator.on_end = self._on_end
         self.scheduler = self.validator.scheduler
-        self.counts = Counter[str]()  # what went wrong, by reason
+        self.counts = Counter[str]()  # errors, by reason
         self.refusals: list[Refusal] = []  # of the latest request
         self._was_starved = False
         for unit in db.units.values():
             if unit.state == "checking":
                 self.validator.spot_check(unit)
             elif unit.state == "open":
-                unit.quorum = config.quorum  # it may have been set anew
+                unit.quorum = config.quorum  # the setting may have changed
                 self.validator.review(unit)
 
     def submit(self, name: str, program: bytes, inputs: Sequence[bytes]) -> str:
-        """Make a work unit of each input, unless a batch of that name is there."""
+        """Create a work unit for each input, unless the batch already exists."""
         if (size := max(map(len, [program, *inputs]))) > MAX_FILE_BYTES:
             what = "the function" if size == len(program) else "an input"
             reason = f"{what} has {size} bytes, over {MAX_FILE_BYTES}: split the data"
@@ -70,7 +70,7 @@ class Project:
         self.db.commit()
 
     def commit(self) -> None:
-        """Store what a request has changed, and report what went wrong."""
+        """Commit a request's changes, and emit events for any problems."""
         self.db.commit()
         why = self.scheduler.starved() if self.db.hosts else ""
         if why and not self._was_starved:

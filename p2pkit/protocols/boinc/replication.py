@@ -25,9 +25,9 @@ def leaders(unit: Unit) -> list[Task]:
 
 
 def copies_needed(unit: Unit) -> int:
-    """Return how many more copies a unit needs, if all that run join the leaders.
+    """Return how many more copies a unit needs if all running ones join the majority.
 
-    So the later copies of 2m - 1 are made only where the first m disagree.
+    So the later copies of 2m - 1 are made only if the first m disagree.
     """
     return unit.quorum - len(leaders(unit)) - len(unit.having("running"))
 
@@ -91,14 +91,14 @@ def is_hopeless(host: Host, config: BoincConfig) -> bool:
 
 
 def credit_for(task: Task, unit: Unit, config: BoincConfig) -> float:
-    """Return what a task with the accepted result earns."""
+    """Return the credit for a task whose result was accepted."""
     match config.credit:
         case "claimed":  # one host can inflate it
             return task.claim
-        case "least":  # it takes a whole quorum
+        case "least":  # inflating it takes a whole quorum
             agreeing = unit.having("returned", "valid")
             return min(one.claim for one in agreeing if one.output == unit.output)
-        case "fixed":  # no word of a host enters it
+        case "fixed":  # independent of what hosts claim
             return config.gflop
 
 

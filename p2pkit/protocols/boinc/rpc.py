@@ -21,10 +21,10 @@ if TYPE_CHECKING:
     from p2pkit.protocols.boinc.project import Project
 
 MAX_REPORTS, MAX_TEXT = 1000, 200
-"""Results that are read of one request, and letters that are kept of a host's text."""
+"""Maximum results read from one request, and characters kept of a host's strings."""
 
 FAR_FUTURE_S = 2e9
-"""Stands in for the clock of a host that does not tell it."""
+"""The time assumed for a host that does not report its clock."""
 
 
 def schedule(project: Project, xml: str, url: str) -> str:
@@ -90,12 +90,13 @@ def _serve(
                 continue  # unacknowledged, it will be reported again
         yield element("result_ack", name=text(report, "name")[:MAX_TEXT])
     yield f"<host_total_credit>{host.credit}</host_total_credit>\n"
-    host.seqno = 0 if is_new else int(number(xml, "rpc_seqno"))  # not worth a write
+    # Not worth a database write
+    host.seqno = 0 if is_new else int(number(xml, "rpc_seqno"))
     tasks = [*_missing(project, host, xml), *_new(project, host, xml)]
     db, platform = project.db, text(xml, "platform_name")[:MAX_TEXT]
     for batch in dict.fromkeys(db.units[task.unit].batch for task in tasks):
         yield project.files.describe_program(db.batches[batch], url, platform)
-    for task in tasks:  # due by the host's own clock, however wrong that is
+    for task in tasks:  # the deadline uses the host's clock, even if it is wrong
         due_s = (number(xml, "now") or FAR_FUTURE_S) + project.scheduler.left_s(task)
         yield project.files.describe_task(task, url, platform, due_s)
 
@@ -106,7 +107,7 @@ def _take(project: Project, host: Host, report: str) -> None:
     if task is None or task.host != host.name:
         why = f"host {host.name} reported {brief(name)}, which it was never given"
         raise Refusal("result not theirs", why)
-    if task.ended_s is not None:  # no fault of the host's: our answer was lost
+    if task.ended_s is not None:  # a repeated report: our reply was lost
         project.counts["reported again"] += 1
     elif status or state != wire.UPLOADED:
         said = text(report, "stderr_txt") or text(report, "message")
@@ -125,7 +126,7 @@ def _take(project: Project, host: Host, report: str) -> None:
 
 
 def _missing(project: Project, host: Host, xml: str) -> Iterator[Task]:
-    """Yield the tasks that a host should hold and does not, if they are of use."""
+    """Yield the tasks that a host has lost and that are still worth resending."""
     if "<other_results" not in xml:
         return
     listed = [*every(xml, "other_result"), *every(xml, "result")]

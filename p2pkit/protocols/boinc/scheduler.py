@@ -26,24 +26,24 @@ from p2pkit.protocols.boinc.replication import (
 )
 
 MAX_TASKS = 64
-"""Copies that one unit may ever have."""
+"""Maximum copies ever issued for one unit."""
 
 WINDOW = 100
-"""Begun units that are looked at before a new one is begun: a request stays cheap."""
+"""Maximum started units scanned before starting a new one, to keep requests cheap."""
 
 
 class Scheduler:
-    """Hands out tasks; `review` is called with a unit whose task is late."""
+    """The task scheduler; it calls `review` with a unit whose task is late."""
 
     def __init__(
         self, db: Database, config: BoincConfig, review: Callable[[Unit], None]
     ) -> None:
         self.db, self.config, self.review = db, config, review
         self.unsent = OrderedDict[str, Unit]()
-        self.short = OrderedDict[str, Unit]()  # begun, and in need of a copy
+        self.short = OrderedDict[str, Unit]()  # started, and needs another copy
         self.covered = OrderedDict[str, Unit]()  # could take a backup copy
-        self.given: dict[int, list[Task]] = defaultdict(list)  # by host: ever
-        self.held: dict[int, dict[str, Task]] = defaultdict(dict)  # and not reported
+        self.given: dict[int, list[Task]] = defaultdict(list)  # all tasks, by host
+        self.held: dict[int, dict[str, Task]] = defaultdict(dict)  # those not reported
         self.platforms = Counter(host.platform for host in db.hosts.values())
         self.idle: set[int] = set()  # hosts that got nothing since the last change
         for task in db.tasks.values():
@@ -56,14 +56,14 @@ class Scheduler:
         return host
 
     def issue(self, host: Host) -> Task | None:
-        """Give a host one more task, if there is one that it may have."""
+        """Assign a host one more task, if it is eligible for any."""
         host.is_overdue = False
         units = () if host.is_banned else self._by_urgency(host)
         fit = (one for one in units if may_vote(host, one, self.db.hosts, self.config))
         if (unit := next(fit, None)) is None:
             self.idle.add(host.name)
             return None
-        # Trust is in one host: as soon as a second has a say, there is a vote.
+        # Trust applies only to the first copy; with a second, the full quorum applies.
         first = quorum_for(host, self.config, self.db.ctx.rng)
         unit.quorum = self.config.quorum if unit.tasks else first
         unit.platform = host.platform if self.config.homogeneous else ""
@@ -76,7 +76,7 @@ class Scheduler:
         return task
 
     def end(self, task: Task, state: TaskState) -> Unit:
-        """Take a task off its host's hands."""
+        """End a task in `state`, remove it from its host, and return its unit."""
         task.state, task.ended_s = state, self.db.now()
         del self.held[task.host][task.name]
         self.db.put(unit := self.db.units[task.unit])
@@ -100,7 +100,7 @@ class Scheduler:
         return task.sent_s + self.config.allowed_s - self.db.now()
 
     def starved(self, gone: int = 0) -> str:
-        """Say why open units need new hosts, if `gone` never return; else nothing."""
+        """Return why open units need new hosts, if `gone` never return; or ""."""
         waiting, there = self.short or self.unsent, len(self.db.hosts) - gone
         if not waiting or len(self.idle) < there:
             return ""
@@ -119,7 +119,7 @@ class Scheduler:
     def _by_urgency(self, host: Host) -> Iterator[Unit]:
         is_rare = self.platforms[host.platform] < self.config.quorum
         if self.config.homogeneous and is_rare:
-            return  # nobody could confirm its results
+            return  # no other host could confirm its results
         short = iter(self.short.values())
         yield from islice(short, WINDOW)
         yield from self.unsent.values()
@@ -143,7 +143,7 @@ class Scheduler:
 
     def _on_deadline(self, task: Task) -> None:
         if task.state == "running":
-            task.state = "late"  # its result is still welcome, but no longer awaited
+            task.state = "late"  # its result is still accepted, but not awaited
             self.db.hosts[task.host].is_overdue = True
             unit = self.db.units[task.unit]
             self.db.put(unit, TaskFailed(task.name, task.host, "missed its deadline"))

@@ -18,7 +18,7 @@ from p2pkit.protocols.boinc.wire import PART, Refusal, element
 from p2pkit.protocols.http import Request, Response
 
 IDLE_S = 120.0
-"""After this long without a request a stream is closed."""
+"""Idle timeout: a connection without a request for this long is closed."""
 
 MASTER_PAGE = """<!doctype html>
 <title>{name}</title>
@@ -30,7 +30,7 @@ MASTER_PAGE = """<!doctype html>
 
 
 class Server:
-    """The answering side of a node."""
+    """The HTTP server side of a node."""
 
     def __init__(self, ctx: StreamContext) -> None:
         self.ctx = ctx
@@ -39,7 +39,7 @@ class Server:
     def serve(self, peer: Address, request: Request, project: Project) -> None:
         if request.method == PART:
             self.await_request(peer)
-            with suppress(Refusal):  # an upload is judged when it is whole
+            with suppress(Refusal):  # errors are reported once the upload is complete
                 project.files.upload(request.body)
             project.db.commit()
             return
@@ -68,7 +68,7 @@ class Server:
 
 
 def _route(project: Project, request: Request) -> Response:
-    # A client wants to be told the URL under which it knows us.
+    # A client expects the same URL that it used to reach us.
     host, kind = request.header("host"), "text/xml"
     url = f"http://{host}/" if re.fullmatch(r"[][\w.:-]{1,99}", host) else project.url
     match request.path.strip("/").split("/"):

@@ -1,8 +1,8 @@
-"""Steps a generator that talks to one web server, so that it reads top to bottom.
+"""A driver for a generator that talks to one web server as sequential code.
 
 The generator yields what it waits for: a request, seconds, or an operation. A request
-is repeated until it is answered, at random times that grow apart: a server that comes
-back must not be met by all its clients at once.
+is retried until it is answered, with exponential backoff and jitter, so that a
+recovering server is not hit by all its clients at once.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ ANSWER_S = 60.0
 FIRST_BACKOFF_S, MOST_BACKOFF_S = 0.25, 60.0
 
 LINGER_S = 0.1
-"""A stream stays open over a pause shorter than this."""
+"""The connection stays open during a pause shorter than this."""
 
 
 class Session:
-    """The conversation with the server at `address`."""
+    """An HTTP client session with the server at `address`, driven by `steps`."""
 
     def __init__(self, ctx: StreamContext, address: Address, steps: Steps[Any]) -> None:
         self.ctx, self.address, self.steps = ctx, address, steps
