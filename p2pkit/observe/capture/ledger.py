@@ -1,10 +1,10 @@
-"""The ledger: what nodes said, and every byte that it became on the wire.
+"""The ledger: accounts for every byte between the nodes' messages and the wire.
 
-It begins with what the nodes' own counters say and ends with what the packets weigh;
-every line between is a reason for bytes. The two ends do not know of each other, so
-what remains is a finding: on datagrams it is 0 to the byte, unless something was lost
-or forged. On streams a message may be said and not be sent yet, and sent and not be
-whole, so those have lines of their own. Read first: ``messages.py``.
+It starts from the nodes' own counters and ends at the total size of the packets; each
+line in between explains part of the difference. The two totals are independent, so a
+residue is significant: for datagrams it is exactly 0 unless packets were lost or
+spoofed. On streams a message may still be queued or only partly sent, so those cases
+have separate lines. Read first: ``messages.py``.
 """
 
 from __future__ import annotations
@@ -30,28 +30,28 @@ if TYPE_CHECKING:
 
 
 SAID = "said"
-"""The group of lines that a ledger begins with."""
+"""The ledger's first group of lines: the messages that nodes sent."""
 
 
 class Line(msgspec.Struct, frozen=True):
-    """One reason for bytes."""
+    """One line of the ledger: a cause of bytes on the wire."""
 
-    # What kind of reason: `SAID`, ``before the wire``, ``streams``, ``headers``,
-    # ``control`` or ``others``
+    # Its category: `SAID`, ``before the wire``, ``streams``, ``headers``, ``control``
+    # or ``others``
     group: str
-    what: str  # the reason
-    count: int  # how many messages or packets it is about
-    bytes: int  # bytes that it adds; below 0 where it takes some away
-    why: str = ""  # what is to be known of it; mostly empty
+    what: str  # the cause
+    count: int  # number of messages or packets
+    bytes: int  # bytes that it adds; negative if it removes some
+    why: str = ""  # an explanatory remark; usually empty
 
 
 class Ledger:
-    """The bill of a capture.
+    """An itemized account of the bytes in a capture.
 
-    `lines`: the reasons for bytes, from what was said down. `packets`, `wire_bytes`:
-    how many packets the file has, and what they weigh together on the wire. `by_type`:
-    for each type of message what nodes counted, and what the packets show. `doubts`:
-    why something may remain; empty if nothing should.
+    `lines`: the items, starting with the nodes' messages. `packets`, `wire_bytes`: the
+    number of packets in the file, and their total size on the wire. `by_type`: for each
+    message type, the tallies from the nodes and from the packets. `doubts`: why there
+    may be a residue; empty if none is expected.
     """
 
     def __init__(
@@ -68,21 +68,21 @@ class Ledger:
 
     @property
     def said_bytes(self) -> int:
-        """What nodes said, as they counted it."""
+        """Payload bytes that the nodes sent, by their own counters."""
         return self.group_bytes(SAID)
 
     @property
     def residue_bytes(self) -> int:
-        """Bytes on the wire for which there is no reason; below 0 if some lack."""
+        """Bytes on the wire that no line explains; negative if some are missing."""
         return self.wire_bytes - sum(line.bytes for line in self.lines)
 
     @property
     def bytes_per_useful(self) -> float:
-        """Bytes on the wire for each byte that nodes said."""
+        """Bytes on the wire per payload byte that the nodes sent."""
         return self.wire_bytes / self.said_bytes if self.said_bytes else float("nan")
 
     def group_bytes(self, group: str) -> int:
-        """Return what the lines of a group add up to."""
+        """Return the total bytes of a group's lines."""
         return sum(line.bytes for line in self.lines if line.group == group)
 
     def to_pandas(self) -> pd.DataFrame:
@@ -95,7 +95,7 @@ class Ledger:
         return frame
 
     def types_to_pandas(self) -> pd.DataFrame:
-        """Return a row a type of message: counted by nodes, and seen in packets."""
+        """Return a table of node counts and packet counts per message type."""
         rows = [
             (kind, said.messages, said.payload_bytes, seen.messages, seen.payload_bytes)
             for kind, (said, seen) in self.by_type.items()
@@ -133,22 +133,22 @@ class Ledger:
         )
 
 
-# --- what its lines are made from -----------------------------------------------------
+# --- computing the lines ---
 
 BEFORE, STREAMS, HEADERS, CONTROL, OTHERS = (
     "before the wire", "streams", "headers", "control", "others",
 )  # fmt: skip
-"""Groups of lines behind those of what was said."""
+"""The groups of lines that follow the nodes' messages."""
 
 RECEIVING = ("receive buffer full", "receive error")
-"""Reasons of losses at who receives: what was lost there was on the wire."""
+"""Drop reasons at the receiver: these datagrams did appear on the wire."""
 
 
 def ledger(messages: Messages, note: Note | None = None) -> Ledger:
-    """Return the bill of a capture.
+    """Return the ledger of a capture.
 
-    `messages`: what the packets show. `note`: what nodes counted. Without it the bill
-    begins with what packets show.
+    `messages`: the messages found in the packets. `note`: the nodes' counters. Without
+    it the ledger starts from the messages in the packets.
     """
     books = _Books(messages, note)
     lines = [
@@ -160,7 +160,7 @@ def ledger(messages: Messages, note: Note | None = None) -> Ledger:
 
 
 class _Books:
-    """Counters that nodes kept on one side, packets on the other."""
+    """Builds the ledger's lines by comparing the nodes' counters with the packets."""
 
     def __init__(self, messages: Messages, note: Note | None) -> None:
         self.messages, self.reading = messages, messages.reading
@@ -187,7 +187,7 @@ class _Books:
         }
 
     def _seen(self) -> dict[str, Tally]:
-        """Return the messages of nodes by type, as the packets show them."""
+        """Tally the nodes' messages by type, as found in the packets."""
         messages, found = self.messages, {}
         ours = self.is_node[messages.source]
         for code, kind in enumerate(messages.types.names):
@@ -198,14 +198,14 @@ class _Books:
         return found
 
     def doubts(self) -> str:
-        """Return why something may remain, as a phrase; empty if nothing should."""
+        """Return why there may be a residue; empty if none is expected."""
         note = self.note
         lost = note.balance.lost if note is not None else 0
         damage = self.reading.records.damage
         return damage or (f"the capture lost {lost:,} packets" if lost else "")
 
     def said(self) -> list[Line]:
-        """Return a line a type of message, the largest first."""
+        """Return one line per message type, largest first."""
         why = "" if self.is_counted else "as packets show it, for nobody counted"
         tallies = [(kind, said) for kind, (said, _) in self.by_type.items()]
         tallies.sort(key=lambda one: -one[1].payload_bytes)
@@ -215,12 +215,12 @@ class _Books:
         ]
 
     def before(self) -> list[Line]:
-        """Return what became of messages before any of their bytes was on the wire."""
+        """Return the line for messages lost, duplicated or queued before the wire."""
         said, sent = _sum(said for said, _ in self.by_type.values()), self._sent()
         count = sent.messages - said.messages
         size = sent.payload_bytes - said.payload_bytes
         reasons = [f"{why}: {n:,}" for why, n in self.lost.items()]
-        # Nodes count what faults swallow; what is beyond that, faults have doubled.
+        # Nodes count drops by injected faults; any excess is due to duplication.
         doubled = count + sum(self.lost.values())
         if doubled > 0 and not (self.messages.streams or self.anew):
             reasons.append(f"doubled: {doubled:,}")
@@ -229,11 +229,11 @@ class _Books:
         return [Line(BEFORE, "lost, doubled or waiting", count, size, why)]
 
     def _sent(self) -> Tally:
-        """Return what nodes gave to the wire.
+        """Return the tally of messages that nodes put on the wire.
 
-        Of datagrams they counted that themselves, apart from what they said. Of
-        streams nobody can: what was said may wait, and what is sent may have been said
-        before the capture began. So there the packets are believed.
+        Nodes count transmitted datagrams separately from protocol sends. Streams have
+        no such count: a message may still be queued, or may have been queued before the
+        capture began. So for streams the packets are used.
         """
         if self.note is None or not self.is_counted:
             return _sum(seen for _, seen in self.by_type.values())
@@ -245,7 +245,7 @@ class _Books:
         )
 
     def streams(self) -> list[Line]:
-        """Return what streams need beside the messages that they carry."""
+        """Return the lines for stream overhead, such as framing and retransmission."""
         messages = self.messages
         framed = messages.framing_bytes != 0
         ways = [way for stream in messages.streams for way in stream.ways.values()]
@@ -266,7 +266,7 @@ class _Books:
         return [*lines, Line(STREAMS, "lacking", sum(map(bool, missing)), 0, why)]
 
     def headers(self) -> list[Line]:
-        """Return the headers of all packets that carry something."""
+        """Return the lines for the headers of all packets with a payload."""
         columns, data = self.columns, self.has_data
         found = []
         for what, carried in (("UDP", h.UDP), ("TCP", h.TCP)):
@@ -289,7 +289,7 @@ class _Books:
         return found
 
     def control(self) -> list[Line]:
-        """Return the packets by which TCP speaks to itself."""
+        """Return the lines for TCP control segments, which have no payload."""
         flags, lines = self.columns.flags, []
         left = self.is_tcp & ~self.has_data
         for what, bits in (
@@ -302,7 +302,7 @@ class _Books:
         return lines
 
     def others(self) -> list[Line]:
-        """Return what no node said."""
+        """Return the lines for traffic that no node sent."""
         messages = self.messages
         payload, is_udp = self.columns.payload_bytes.copy(), self.is_udp.copy()
         for whole in self.wholes:
@@ -310,7 +310,7 @@ class _Books:
             is_udp[whole.last] = whole.carried == h.UDP
         source = self.reading.endpoints.source
         is_ours = np.zeros(len(self.columns), np.bool_)
-        is_ours[messages.packet[~messages.is_stream]] = True  # what speaks a protocol
+        is_ours[messages.packet[~messages.is_stream]] = True  # protocol messages
         strangers = is_udp & ~(is_ours & self.is_node[source])
         spoken = messages.is_stream & ~self.is_node[messages.source]
         lines = [
@@ -332,9 +332,9 @@ class _Books:
 
 
 def _nodes(messages: Messages, note: Note | None) -> Mask:
-    """Return which endpoints are nodes that were asked: all, where nobody knows.
+    """Return a mask of the endpoints that are nodes with counters; all if unknown.
 
-    Who opens a stream comes from a port of its own, so there the host decides.
+    A stream's initiator uses an ephemeral port, so streams are matched by host.
     """
     ends = messages.reading.endpoints
     if note is None or not note.names:
@@ -358,7 +358,7 @@ def _asked(note: Note) -> list[str]:
 
 
 def counted_between(note: Note | None) -> Counters | None:
-    """Return what nodes counted while the capture went on; None if nobody did."""
+    """Return the nodes' total counters over the capture; None if there are none."""
     if note is None or not note.after:
         return None
     return total(
@@ -369,7 +369,7 @@ def counted_between(note: Note | None) -> Counters | None:
 
 
 def started_anew(note: Note | None) -> list[str]:
-    """Return the nodes whose counters began again at 0 meanwhile."""
+    """Return the nodes whose counters were reset during the capture."""
     if note is None:
         return []
     pairs = ((name, note.before.get(name), after) for name, after in note.after.items())

@@ -1,9 +1,10 @@
-"""Links: what stands in front of the network header, on each kind of interface.
+"""Link-layer headers: find the network header for each link type.
 
-A capture says of each packet what it begins with, as a number that tcpdump.org gives
-out. That header is stepped over, then whatever else stands between it and IP: tags of
-VLANs, labels of MPLS, sessions of PPPoE. What is no IP keeps its link's bytes apart,
-and of a link that nobody here reads the name at least is known.
+A capture gives each packet's link type, a number assigned by tcpdump.org. The link
+header is skipped, then any encapsulation before IP: VLAN tags, MPLS labels, PPPoE
+sessions. Link bytes are counted separately for non-IP packets too, and unsupported link
+types are at least named.
+
 Source: the link types of tcpdump.org; RFC 1042 (LLC), 1661 (PPP), 2516 (PPPoE), 3032
 (MPLS); IEEE 802.3, 802.1Q and 802.11; radiotap.org. Read next: ``headers.py``.
 """
@@ -18,26 +19,26 @@ from p2pkit.observe.capture.files import Bytes, Ints, Mask
 from p2pkit.observe.capture.stretches import Stretches
 
 IPV4, IPV6 = 0x0800, 0x86DD
-"""What follows a link header, in the numbers of Ethernet."""
+"""EtherTypes of the network protocols that follow a link header."""
 
 NOT_IP, UNKNOWN_LINK = -1, -4
-"""The same, where it is no IP or nobody can tell."""
+"""Pseudo EtherTypes for a non-IP payload and for an unsupported link type."""
 
 VLANS, MPLS, PPP, PPPOE = (0x8100, 0x88A8, 0x9100), (0x8847, 0x8848), 0x880B, 0x8864
-"""What may stand between a link and IP, in the same numbers."""
+"""EtherTypes of encapsulations between the link header and IP."""
 
 LLC, MOST_LENGTH = 4, 1500
-"""Up to 1,500 the number is a length, and a header of LLC follows."""
+"""An EtherType of up to 1,500 is a length, and an LLC header follows."""
 
 MOST_WRAPPERS = 16
-"""Tags and labels stepped over; real ones stack up to four or five."""
+"""Maximum number of tags and labels skipped; real stacks have at most four or five."""
 
 Link = tuple[Ints, Ints]
-"""Bytes of the link header, and what follows it."""
+"""The length of each link header, and the EtherType of what follows it."""
 
 
 def read_links(frame: Stretches, kinds: Ints) -> Link:
-    """Return how long each packet's link header is, and what follows it.
+    """Return each packet's link header length and the EtherType that follows.
 
     `frame`: the packets. `kinds`: their link types.
     """
@@ -52,7 +53,7 @@ def read_links(frame: Stretches, kinds: Ints) -> Link:
 
 
 def names_of_unread(kinds: Ints) -> list[str]:
-    """Return what to call the link types among these that are not looked through."""
+    """Return the names of the unsupported link types among `kinds`."""
     unread = sorted(set(np.unique(kinds).tolist()) - LINKS.keys() - AROUND.keys())
     return [f"{NAMES.get(kind, 'no name')} ({kind})" for kind in unread]
 
@@ -68,18 +69,18 @@ def _begun(frame: Stretches, kinds: Ints) -> Link:
     return size, follows
 
 
-# --- headers that a link begins with -------------------------------------------------
+# --- link headers ---
 
 
 def _fixed(size: int, type_at: int) -> Callable[[Stretches], Link]:
-    """Return the reader of a header of one length, which says what follows it."""
+    """Return a reader for a fixed-length header with an EtherType field."""
     return lambda frame: (
         np.full(len(frame), size, np.int64), frame.number(type_at, 2)
     )  # fmt: skip
 
 
 def _always(follows: int, size: int = 0) -> Callable[[Stretches], Link]:
-    """Return the reader of a header, or of none, that the same thing follows always."""
+    """Return a reader for a fixed-length header with a constant payload type."""
     return lambda frame: (
         np.full(len(frame), size, np.int64), np.full(len(frame), follows, np.int64)
     )  # fmt: skip
@@ -95,24 +96,24 @@ def _by_version(frame: Stretches, at: int | Ints) -> Ints:
 
 
 def _loopback(frame: Stretches, size: int = 4) -> Link:
-    """Read a family in four bytes, in the order of whoever captured."""
+    """Read a four-byte address family in the capturing host's byte order."""
     family = np.maximum(frame.byte(0), frame.byte(3))
     return np.full(len(frame), size, np.int64), _by_family(family)
 
 
 def _by_family(family: Bytes) -> Ints:
-    """Return what each system's number of a family of addresses stands for."""
+    """Map the address family numbers of several operating systems to EtherTypes."""
     is_6 = np.isin(family, (10, 23, 24, 26, 28, 30))
     return np.where(family == 2, IPV4, np.where(is_6, IPV6, NOT_IP))
 
 
 def _firewall(frame: Stretches) -> Link:
-    """Read what pf logs: its header says its length, which is filled up to words."""
+    """Read a pflog header, whose length field is rounded up to whole words."""
     return (frame.byte(0).astype(np.int64) + 3) // 4 * 4, _by_family(frame.byte(1))
 
 
 def _ppp(frame: Stretches, at: int = 0) -> Link:
-    """Read PPP with or without address and control; or Cisco's way, which has both."""
+    """Read PPP with optional address and control fields, or Cisco HDLC."""
     is_cisco = (frame.byte(at) | 0x80) == 0x8F
     is_cisco &= frame.byte(at + 1) == 0
     size = np.where(is_cisco, 4, np.where(frame.has(at, b"\xff\x03"), 2, 0))
@@ -120,12 +121,12 @@ def _ppp(frame: Stretches, at: int = 0) -> Link:
 
 
 PACKET_VALUE, MOST_VALUES = 9, 32
-"""Which value of a logged packet is the packet, and how many are looked at."""
+"""The NFLOG TLV type that holds the packet, and the maximum TLVs examined."""
 
 
 def _nflog(frame: Stretches) -> Link:
-    """Read what netfilter logs: values with a length and a type, one is the packet."""
-    is_big = (frame.byte(4) == 0) & (frame.byte(5) > 0)  # as the machine that logged
+    """Read an NFLOG header: a list of TLVs, one of which holds the packet."""
+    is_big = (frame.byte(4) == 0) & (frame.byte(5) > 0)  # the logging host's order
     at = np.full(len(frame), 4, np.int64)
     found = np.zeros(len(frame), np.bool_)
     for _ in range(MOST_VALUES):
@@ -145,18 +146,18 @@ def _nflog(frame: Stretches) -> Link:
 
 
 def _wifi(frame: Stretches) -> Link:
-    """Read a frame of 802.11; only data that is not encrypted has something inside."""
+    """Read an 802.11 header; only unencrypted data frames have a payload to parse."""
     kind, flags = frame.byte(0), frame.byte(1)
     has_quality = kind & 0x80 != 0
     size = 24 + 6 * (flags & 3 == 3) + 2 * has_quality.astype(np.int64)
-    is_row = has_quality & (frame.byte(size - 2) & 0x80 != 0)  # several frames in one
+    is_row = has_quality & (frame.byte(size - 2) & 0x80 != 0)  # an A-MSDU aggregate
     size = size + 4 * (has_quality & (flags & 0x80 != 0)) + 14 * is_row
     is_open = (kind & 0x4C == 0x08) & (flags & 0x40 == 0)
     return size, np.where(is_open, LLC, NOT_IP)
 
 
 def _radiotap(frame: Stretches) -> Link:
-    """Read 802.11 behind what the radio said, which may have filled it up to words."""
+    """Read an 802.11 header after radiotap, which may pad it to whole words."""
     around = frame.little(2, 2)
     size, follows = _wifi(frame.behind(around))
     is_filled = _radio_flags(frame) & 0x20 != 0
@@ -164,7 +165,7 @@ def _radiotap(frame: Stretches) -> Link:
 
 
 def _radio_flags(frame: Stretches) -> Ints:
-    """Return the second field of radiotap; words before it say what is there."""
+    """Return radiotap's Flags field, located through the presence bitmaps."""
     present, at = frame.little(4, 4), np.full(len(frame), 8, np.int64)
     more = present >> 31 != 0
     for _ in range(MOST_WRAPPERS):
@@ -177,7 +178,7 @@ def _radio_flags(frame: Stretches) -> Ints:
 
 
 def _prism(frame: Stretches) -> Link:
-    """Read 802.11 behind a header that says its length, in either byte order."""
+    """Read 802.11 after a Prism or AVS header, whose length has either byte order."""
     around = np.where(frame.byte(4) == 0, frame.number(4, 4), frame.little(4, 4))
     size, follows = _wifi(frame.behind(around))
     return around + size, follows
@@ -205,7 +206,7 @@ LINKS: dict[int, Callable[[Stretches], Link]] = {
     138: _fixed(18, 16),  # FireWire
     163: _prism,
     166: _always(PPP, 2),
-    204: lambda frame: _ppp(frame, 1),  # behind a byte for the direction
+    204: lambda frame: _ppp(frame, 1),  # after a direction byte
     205: _fixed(5, 3),
     219: _always(MPLS[0]),
     228: _raw,
@@ -216,7 +217,7 @@ LINKS: dict[int, Callable[[Stretches], Link]] = {
 """Readers by link type."""
 
 
-# --- headers around another link -----------------------------------------------------
+# --- headers that wrap another link type ---
 
 
 def _ppi(frame: Stretches) -> Link:
@@ -228,14 +229,14 @@ def _pktap(frame: Stretches) -> Link:
 
 
 AROUND: dict[int, Callable[[Stretches], Link]] = {192: _ppi, 258: _pktap}
-"""By link type, readers of a header's length and of the link type behind it."""
+"""Readers of a wrapper's length and inner link type, by link type."""
 
 
 # --- between a link and IP -----------------------------------------------------------
 
 
 def _unwrapped(frame: Stretches, size: Ints, follows: Ints) -> Link:
-    """Step over tags, labels and sessions, as long as there are some."""
+    """Skip all VLAN tags, MPLS labels, and PPP and LLC headers."""
     for _ in range(MOST_WRAPPERS):
         wrapped = (follows != IPV4) & (follows != IPV6)
         if not wrapped.any():
@@ -261,11 +262,11 @@ def _llc(inside: Stretches) -> Link:
 
 
 def _label(inside: Stretches) -> Link:
-    """Step over a label; behind the last one only the packet itself says what it is."""
+    """Skip an MPLS label; after the last one, infer the payload type from its bytes."""
     is_last = inside.byte(2) & 1 != 0
     follows = np.where(is_last, _by_version(inside, 4), MPLS[0])
     size = np.full(len(inside), 4, np.int64)
-    for before in (4, 0):  # a whole frame of Ethernet, mostly behind a word of zeros
+    for before in (4, 0):  # an Ethernet frame, usually after a zero control word
         kind = inside.number(before + 16, 2)
         is_frame = is_last & (follows == NOT_IP) & np.isin(kind, (IPV4, IPV6, *VLANS))
         follows = np.where(is_frame, kind, follows)
@@ -289,7 +290,7 @@ WRAPPERS: tuple[tuple[Callable[[Ints], Mask], Callable[[Stretches], Link]], ...]
     (lambda follows: follows == PPP, _in_ppp),
     (lambda follows: follows <= MOST_LENGTH, _llc),
 )
-"""Which packets are wrapped in what, and how to step over it."""
+"""For each encapsulation, a test of the EtherType and the function that skips it."""
 
 WRAPS = (*VLANS, *MPLS, PPPOE, PPP)
 
@@ -306,4 +307,4 @@ NAMES = {
     253: "netlink", 254: "Bluetooth monitor", 256: "Bluetooth LE", 265: "RDS",
     266: "USB", 271: "vsock", 272: "Nordic BLE",
 } | dict.fromkeys(range(147, 163), "private use")  # fmt: skip
-"""What links that are not read are called."""
+"""Names of unsupported link types."""

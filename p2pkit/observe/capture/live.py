@@ -1,6 +1,6 @@
-"""Live: packets of what already runs on this machine's loopback, told by its ports.
+"""Capture programs already running on the loopback interface, selected by port.
 
-Nobody counts there but the kernel, so the balance is the kernel's alone.
+There are no node counters, so the balance has only the kernel's counts.
 """
 
 from __future__ import annotations
@@ -31,13 +31,13 @@ def capture_ports(
     limit_bytes: int,
     overwrite: bool = False,
 ) -> Iterator[Packets]:
-    """Capture what goes from and to some ports of loopback while the block runs.
+    """Capture loopback traffic to and from the given ports while the block runs.
 
-    `path`: the file, as pcapng, with a note of the same name beside it. `ports`: UDP
-    and TCP ports, at least one. `limit_bytes`: how long the file may get while packets
-    come. `overwrite`: whether the capture may replace a file that is there, and its
-    note. Raises `CaptureError` if this user may not capture, or the file cannot be
-    written or is there already.
+    `path`: the pcapng file; a note with the same stem is written next to it. `ports`:
+    UDP and TCP ports, at least one. `limit_bytes`: the maximum file size while
+    recording. `overwrite`: whether to replace an existing file and its note. Raises
+    `CaptureError` if this user lacks capture privileges, or the file cannot be written
+    or already exists.
     """
     packets, taken = Packets(path), sorted(set(ports))
     said = " or ".join(f"port {port}" for port in taken)

@@ -1,4 +1,4 @@
-"""Messages: one row an application message, from datagrams and streams alike.
+"""The application messages of a capture, from both datagrams and streams.
 
 Read first: ``reading.py``, ``streams.py``. Read next: ``ledger.py``.
 """
@@ -31,17 +31,17 @@ if TYPE_CHECKING:
 DATAGRAM, STREAM = "datagram", "stream"
 
 COLUMNS = 5
-"""Of what messages are put together from: packet, source, destination, and bytes of
-payload and framing."""
+"""Number of columns per message: packet, source, destination, payload bytes and framing
+bytes."""
 
 
 class Messages:
     """The messages of a capture, in the order in which their last bytes were seen.
 
-    `packet`: the packet in which each message ends. `source`, `destination`: who said
-    it to whom, see `Endpoints`. `is_stream`: whether it came on a stream.
-    `payload_bytes`, `framing_bytes`: its own bytes, and those that a stream needs to
-    find its end. `types`: its class.
+    `packet`: the packet in which each message ends. `source`, `destination`: its sender
+    and receiver; see `Endpoints`. `is_stream`: whether it came on a stream.
+    `payload_bytes`, `framing_bytes`: its size, and the stream's framing overhead for
+    it. `types`: its class.
     """
 
     def __init__(self, reading: Reading) -> None:
@@ -70,7 +70,7 @@ class Messages:
         return len(self.packet)
 
     def data(self, index: int) -> bytes:
-        """Return the bytes of one message, as its codec takes them."""
+        """Return the encoded bytes of one message, without framing."""
         place = int(self._place[index])
         if place >= 0:
             return self._datas[place]
@@ -78,7 +78,7 @@ class Messages:
 
     @cached_property
     def at_s(self) -> np.ndarray[tuple[int], np.dtype[np.float64]]:
-        """When the last byte of each was seen, in seconds of the run."""
+        """When each message's last byte was seen, in seconds of the run."""
         seconds: np.ndarray[tuple[int], np.dtype[np.float64]]
         seconds = self.reading.at_s[self.packet]
         return seconds
@@ -97,7 +97,7 @@ class Messages:
         ])  # fmt: skip
 
     def _types(self, said: list[Said]) -> Types:
-        """Return the types in order: of datagrams those of their packets."""
+        """Return each message's type; a datagram has that of its packet."""
         kinds, wire = self.reading.types, self.reading.wire
         found = Types(kinds.codes[self.packet], list(kinds.names))
         if said:
@@ -117,22 +117,22 @@ def _of_streams(said: list[Said]) -> Ints:
 
 
 def messages_table(messages: Messages) -> pd.DataFrame:
-    """Return a table with a row a message, in order of time.
+    """Return a table with one row per message, in order of time.
 
     Columns
     -------
     at_s : float
         When its last byte was seen, in seconds of the run.
     source, destination : category
-        Names of nodes; ``HOST:PORT`` of who has none.
+        Names of nodes; ``HOST:PORT`` for unnamed endpoints.
     carrier : category
         ``datagram`` or ``stream``.
     protocol, type : category
         As in the table of packets.
     answers : category
-        Of a reply of KRPC, the class of its question.
+        For a KRPC response, the class of its query.
     payload_bytes, framing_bytes : int
-        Its own bytes, and those that a stream needs to find its end.
+        Its size, and the stream's framing overhead for it.
     packet : int
         The packet in which it ends: a row of the table of packets.
     """
@@ -168,23 +168,23 @@ def _protocols(messages: Messages) -> Types:
 
 
 def streams_table(messages: Messages) -> pd.DataFrame:
-    """Return a table with a row a stream, in the order in which they began.
+    """Return a table with one row per TCP stream, in order of start time.
 
     Columns
     -------
     began_s, ended_s : float
         When its first and last packet were seen.
     source, destination : category
-        Who sent the first packet, and the other end.
+        The sender and the receiver of the first packet.
     opened, closed : bool
-        Whether its opening and its end are in the file.
+        Whether its handshake and its teardown are in the file.
     messages : int
         Messages, both ways.
     there_bytes, back_bytes : int
-        Payload from source to destination and back, each byte once.
+        Payload from source to destination and back, without retransmissions.
     again_bytes, missing_bytes, unread_bytes : int
-        Payload that came again; that is not in the file; and of which nobody can tell
-        where messages begin, or that belongs to one that did not end.
+        Payload that was retransmitted; that is missing from the file; and that could
+        not be split into messages, or belongs to an incomplete one.
     """
     reading = messages.reading
     at_s, hosts = reading.at_s, reading.hosts
@@ -216,13 +216,13 @@ def streams_table(messages: Messages) -> pd.DataFrame:
     return frame
 
 
-# --- conversations: what passed between two nodes, in words ---------------------------
+# --- conversations: the traffic between two nodes, as text ---
 
 LIMIT = 200
-"""Packets of a conversation that are told if not said, the last ones."""
+"""Default number of most recent packets shown in a conversation."""
 
 SHOWN_BYTES = 32
-"""Bytes of a payload that is no message which are written out."""
+"""Number of bytes shown of a payload that is not a message."""
 
 FLAGS = ((h.SYN, "SYN"), (8, "PSH"), (h.ACK, "ACK"), (h.FIN, "FIN"), (h.RST, "RST"))
 NETWORKS = {False: "IPv4", True: "IPv6"}
@@ -231,19 +231,19 @@ NETWORKS = {False: "IPv4", True: "IPv6"}
 class Passed(msgspec.Struct, frozen=True):
     """One packet between two nodes."""
 
-    number: int  # its place in the capture: ``packets[number]``
-    at_s: float  # when it was taken, in seconds of the run
-    # Who sent it, and to whom
+    number: int  # its index in the capture: ``packets[number]``
+    at_s: float  # capture time, in seconds of the run
+    # Sender and receiver
     source: str
     destination: str
-    type: str  # the message's class, or what TCP does
+    type: str  # the message's class, or the kind of TCP segment
     wire_bytes: int  # its bytes on the wire
-    layers: tuple[str, ...]  # a line a layer, from the link up
-    said: str  # what its message says, decoded; empty if it has none
+    layers: tuple[str, ...]  # one line per layer, from the link up
+    said: str  # its decoded message; empty if it has none
 
     @property
     def head(self) -> str:
-        """The packet in a line."""
+        """A one-line summary of the packet."""
         return (
             f"{self.at_s:.6f} s  {self.source} > {self.destination}  {self.type}  "
             f"{self.wire_bytes:,} bytes"
@@ -259,9 +259,9 @@ class Passed(msgspec.Struct, frozen=True):
 class Conversation:
     """The packets between two nodes, both ways, in order; it prints as text.
 
-    `messages`: those of the capture. `a`, `b`: the nodes: names, or ``HOST:PORT``.
-    `limit`: how many packets at most, the last ones. `numbers`: their places in the
-    capture. `let_go`: packets before them that are not told.
+    `messages`: the capture's messages. `a`, `b`: node names, or ``HOST:PORT``. `limit`:
+    the maximum number of packets, keeping the latest. `numbers`: their indices in the
+    capture. `let_go`: the number of earlier packets omitted.
     """
 
     def __init__(self, messages: Messages, a: str, b: str, limit: int = LIMIT) -> None:
@@ -276,7 +276,7 @@ class Conversation:
         self.let_go = len(found) - len(self.numbers)
 
     def _codes(self, name: str) -> Ints:
-        """Return which endpoints are a node: where it listens, and dials from."""
+        """Return a node's endpoints: its listen address and its outgoing ports."""
         ends, named = self.reading.endpoints, self.reading.hosts
         names = {name, self.reading.names.get(name, name)}
         names.add(self.reading.names.get(host_of(name), name))
@@ -349,7 +349,7 @@ class Conversation:
         )
 
     def _said(self, number: int) -> str:
-        """Return the messages that end in a packet; else the begin of its payload."""
+        """Return the messages that end in a packet, or the start of its payload."""
         messages, codec = self.messages, self._codec(number)
         ending = range(*np.searchsorted(messages.packet, (number, number + 1)).tolist())
         readable = [

@@ -1,6 +1,6 @@
-"""Packets: a capture as a notebook holds it, with the note that stands beside its file.
+"""`Packets`, the notebook interface to a capture file, and its JSON sidecar `Note`.
 
-All that it tells is found out when it is asked for. Read next: ``reading.py``.
+All results are computed lazily. Read next: ``reading.py``.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 
 RECENT_RINGS = 4
-"""Blocks of a ring, a megabyte each, that `Packets.recent` looks at."""
+"""Number of ring blocks, 1 MiB each, that `Packets.recent` reads."""
 
 NOTHING_YET = "no packet yet, as far as the file goes"
 
@@ -44,16 +44,16 @@ class Packets:
     Parameters
     ----------
     path : path
-        The capture: pcapng, or of others also pcap, and packed by gzip.
+        The capture file: pcapng or pcap, optionally gzipped.
 
     Attributes
     ----------
     path : Path
         The file, which Wireshark and scapy open too.
     note : Note or None
-        What else is known; None for a file that others made.
+        The capture's metadata; None for a third-party file.
     protocol : type, str or None
-        What the nodes run, where there is no note to say so; may be set.
+        The nodes' protocol; set it if the capture has no note.
     """
 
     protocol: type[Any] | str | None = None
@@ -64,12 +64,12 @@ class Packets:
 
     @classmethod
     def open(cls, path: str | os.PathLike[str]) -> Self:
-        """Return a capture from a file.
+        """Open a capture file.
 
         Raises
         ------
         CaptureError
-            If there is no such file, or it is no capture.
+            If there is no such file, or it is not a capture.
         """
         packets = cls(path)
         packets.note = read(packets.path)
@@ -78,7 +78,7 @@ class Packets:
 
     @classmethod
     def sample(cls, name: str) -> Self:
-        """Return a capture that comes with the kit, such as ``kademlia``.
+        """Open a sample capture shipped with p2pkit, such as ``kademlia``.
 
         Raises
         ------
@@ -89,7 +89,7 @@ class Packets:
 
     @property
     def source(self) -> str:
-        """Who captured: ``ring``, ``dumpcap`` or ``tap``; ``file`` if others did."""
+        """The capture method: ``ring``, ``dumpcap``, ``tap``, or else ``file``."""
         return self.note.source if self.note else "file"
 
     @property
@@ -99,7 +99,7 @@ class Packets:
 
     @property
     def balance(self) -> Balance:
-        """What the kernel saw and lost, and what nodes counted.
+        """The packet accounting: the counters of the kernel and of the nodes.
 
         Raises
         ------
@@ -120,17 +120,17 @@ class Packets:
         Raises
         ------
         IndexError
-            If there is none.
+            If the index is out of range.
         """
         return self.record(index).data
 
     def record(self, index: int) -> PacketRecord:
-        """Return a packet's bytes with what the file says about them.
+        """Return a packet's bytes with its timestamp, wire length and link type.
 
         Raises
         ------
         IndexError
-            If there is none.
+            If the index is out of range.
         """
         records = self.records
         last = len(records) - 1
@@ -145,20 +145,20 @@ class Packets:
         )
 
     def packets(self, mask: Any = None, limit: int | None = None) -> PacketList:
-        """Return some packets dissected, as scapy's own functions take them.
+        """Return the selected packets, dissected, as a scapy `PacketList`.
 
         Parameters
         ----------
         mask : array or Series of bool, optional
-            One truth for each packet, such as a condition on `table`; all if not
+            One boolean for each packet, such as a condition on `table`; all if not
             given.
         limit : int, optional
-            Return only the first so many. Dissecting takes about 0.2 ms a packet.
+            The maximum number of packets. Dissecting takes about 0.2 ms a packet.
 
         Raises
         ------
         CaptureError
-            If scapy is not installed, or the mask is of another length.
+            If scapy is not installed, or the mask has the wrong length.
         """
         if mask is not None and len(mask) != len(self):
             reason = (
@@ -208,38 +208,38 @@ class Packets:
         return f"<Packets: {'; '.join(said)}>"
 
     def table(self) -> pd.DataFrame:
-        """Return a table with a row a packet, see `capture.reading.table`."""
+        """Return a table with one row per packet; see `capture.reading.table`."""
         from p2pkit.observe.capture.reading import table
 
         return table(self.reading)
 
     def messages(self) -> pd.DataFrame:
-        """Return a table with a row an application message, from both carriers."""
+        """Return a table with one row per message, from datagrams and streams."""
         from p2pkit.observe.capture.messages import messages_table
 
         return messages_table(self.said)
 
     def streams(self) -> pd.DataFrame:
-        """Return a table with a row a TCP stream: what it carried, what came again."""
+        """Return a table with one row per TCP stream, with its byte counts."""
         from p2pkit.observe.capture.messages import streams_table
 
         return streams_table(self.said)
 
     def ledger(self) -> Ledger:
-        """Return the bill: what nodes said, and what it became on the wire."""
+        """Return an itemized account of payload and overhead bytes on the wire."""
         from p2pkit.observe.capture.ledger import ledger
 
         return ledger(self.said, self.note)
 
     def between(self, a: int | str, b: int | str, limit: int = 200) -> Conversation:
-        """Return the packets between two nodes, decoded; printed, they are text.
+        """Return the packets between two nodes, decoded and printable.
 
         Parameters
         ----------
         a, b : int or str
             The nodes: their numbers, their names, or ``HOST:PORT``.
         limit : int
-            How many packets at most, the last ones.
+            The maximum number of packets; the latest are kept.
 
         Raises
         ------
@@ -251,16 +251,16 @@ class Packets:
         return Conversation(self.said, self._name(a), self._name(b), limit)
 
     def recent(self, a: str, b: str, limit: int = 30) -> str:
-        """Return the latest packets between two nodes as text, the last one first.
+        """Return the latest packets between two nodes as text, newest first.
 
-        Costs little while a capture goes on: of a long one only the end is looked at.
+        This is cheap during a running capture, because only its end is read.
 
         Parameters
         ----------
         a, b : str
             The nodes, as ``HOST:PORT``.
         limit : int
-            How many packets at most.
+            The maximum number of packets.
         """
         from p2pkit.observe.capture.messages import Conversation, Messages
 
@@ -289,7 +289,7 @@ class Packets:
 
     @property
     def codec(self) -> Codec | None:
-        """What decodes the messages; None where the protocol's class is not known."""
+        """The codec that decodes the messages; None if the protocol is unknown."""
         wire = self.reading.wire
         return wire.codec if wire is not None else None
 
@@ -299,7 +299,7 @@ class Packets:
         Parameters
         ----------
         step_s : float, optional
-            Seconds of the run that one frame stands for; a 400th of the whole if not
+            Seconds of the run per frame; 1/400 of the capture's duration if not
             given.
         """
         from p2pkit.observe.capture.replay import film
@@ -307,12 +307,12 @@ class Packets:
         return film(self.said, step_s)
 
     def wireshark(self) -> str:
-        """Open the file in Wireshark; return what was done, or how you can do it."""
+        """Open the file in Wireshark; return a status message or instructions."""
         return open_in_wireshark(self.path)
 
     @property
     def said(self) -> Messages:
-        """The messages behind their table, with the bytes of each."""
+        """The parsed messages that underlie the tables, with their bytes."""
         from p2pkit.observe.capture.messages import Messages
 
         reading = self.reading
@@ -328,7 +328,7 @@ class Packets:
 
     @property
     def records(self) -> Records:
-        """Where each packet lies in the file; found again if the file has changed."""
+        """The index of the packets in the file; rebuilt if the file has changed."""
         from p2pkit.observe.capture.files import read_records
 
         stamp = _stamp(self.path)
@@ -340,7 +340,7 @@ class Packets:
 
     @property
     def reading(self) -> Reading:
-        """The columns behind all tables; read again if the file has changed."""
+        """The parsed columns for all tables; rebuilt if the file has changed."""
         stamp = (_stamp(self.path), self.protocol)
         found = self.__dict__.get("_reading")
         if found is None or found[0] != stamp:
@@ -363,7 +363,7 @@ class Packets:
 
 
 class PacketRecord(NamedTuple):
-    """A packet as it lies in a file."""
+    """A packet as stored in a capture file."""
 
     at_ns: int
     wire_bytes: int
@@ -372,7 +372,7 @@ class PacketRecord(NamedTuple):
 
 
 def _stamp(path: Path) -> tuple[int, int]:
-    """Return what changes when a file does; what is not there is said by the reader."""
+    """Return a file's mtime and size; zeros if missing, which the reader reports."""
     if not path.exists():
         return 0, 0
     status = path.stat()
@@ -380,10 +380,10 @@ def _stamp(path: Path) -> tuple[int, int]:
 
 
 def scapy_room(name: str) -> Any:
-    """Return a module of ``p2pkit.observe.capture.layers``.
+    """Import a module of ``p2pkit.observe.capture.layers`` on demand.
 
-    Scapy takes a quarter of a second to load and has a license of its own, so nobody
-    loads it before it is needed, and what does not need it works without it.
+    Scapy takes a quarter of a second to import and has a different license, so it is
+    imported only when needed, and other features work without it.
 
     Raises `CaptureError` if scapy is not installed.
     """
@@ -399,50 +399,48 @@ def scapy_room(name: str) -> Any:
         raise CaptureError(reason) from error
 
 
-# --- notes: what a file of packets alone does not tell -------------------------------
+# --- notes: metadata that the capture file does not hold ---
 
 
 class Note(msgspec.Struct, frozen=True, kw_only=True):
-    """What is known of a capture; kept as JSON in a file of the same name."""
+    """A capture's metadata, stored in a JSON file with the same stem."""
 
-    source: str  # who captured: ``ring``, ``dumpcap`` or ``tap``
-    why: str  # why that one, as a sentence
-    balance: Balance  # packets and datagrams, counted by everybody who saw them
+    source: str  # the capture method: ``ring``, ``dumpcap`` or ``tap``
+    why: str  # why that method was chosen
+    balance: Balance  # packet counts from the kernel, the file and the nodes
     names: dict[str, str] = {}  # ``HOST:PORT`` of every node, by name
-    # Names of nodes by ``HOST:PORT`` from which they opened streams, where several
-    # share a host
+    # Node names by the source ``HOST:PORT`` of their streams, if nodes share a host
     ends: dict[str, str] = {}
-    # What the nodes ran, as module and class; empty if that is not known
+    # The protocol's module and class name; empty if unknown
     protocol: str = ""
-    # ``datagram``, ``stream`` or ``both``; empty if that is not known
+    # ``datagram``, ``stream`` or ``both``; empty if unknown
     carrier: str = ""
     network: str = "host"  # ``host`` or ``private``
-    # Where packets were taken, and which; all if empty
+    # The captured interface, and the packet filter; empty means all packets
     interface: str = ""
     filter: str = ""
-    mtu: int = 0  # longest IP packet of the interface in bytes; 0 if that is not known
-    # Whether the system hands TCP segments longer than that to the interface
+    mtu: int = 0  # the interface's MTU in bytes; 0 if unknown
+    # Whether segmentation offload is on, so that TCP segments may exceed the MTU
     offload: bool | None = None
-    # Which clock stamped the packets
+    # The clock of the packet timestamps
     clock: str = "CLOCK_REALTIME, nanoseconds since 1970"
     # When the run began, in seconds since 1970 by that clock; 0 if there was none
     epoch_s: float = 0.0
     # When the capture began and ended, in seconds of the run
     began_s: float = 0.0
     ended_s: float = 0.0
-    # The counters of each node at these moments, by name; nodes that could not be asked
-    # are left out
+    # Each node's counters at those two times, by name; unreachable nodes are omitted
     before: dict[str, Counters] = {}
     after: dict[str, Counters] = {}
 
 
 def path_of_note(path: Path) -> Path:
-    """Return where the note of a capture stands."""
+    """Return the path of a capture's note."""
     return path.with_suffix(".json")
 
 
 def write(path: Path, note: Note) -> None:
-    """Write the note of a capture beside it."""
+    """Write a capture's note next to its file."""
     data = msgspec.json.format(msgspec.json.encode(note), indent=2)
     path_of_note(path).write_bytes(data + b"\n")
 
@@ -450,7 +448,7 @@ def write(path: Path, note: Note) -> None:
 def read(path: Path) -> Note | None:
     """Return the note of a capture; None if there is none.
 
-    Raises `CaptureError` if what stands there is none.
+    Raises `CaptureError` if the file is not a valid note.
     """
     beside = path_of_note(path)
     try:
@@ -466,7 +464,7 @@ def read(path: Path) -> Note | None:
 
 
 def tell(packets: Packets, note: Note) -> None:
-    """Keep the note of a capture, beside it too, and print its balance in a line."""
+    """Attach a note to a capture, save it, and print a one-line balance."""
     packets.note = note
     said = f"{note.source} ({note.why}): {note.balance}"
     try:
@@ -477,11 +475,10 @@ def tell(packets: Packets, note: Note) -> None:
 
 
 def require_place(path: Path, *, overwrite: bool) -> None:
-    """Refuse a place where something else would be lost.
+    """Raise `CaptureError` if a capture at `path` would overwrite other data.
 
-    `path`: where a capture is to stand, and its note beside it. `overwrite`: whether
-    what stands there may go. Raises `CaptureError` if there is something, or if capture
-    and note would be one file.
+    That is the case if the capture file or its note exists and `overwrite` is false, or
+    if the capture and its note would be the same file.
     """
     note = path_of_note(path)
     if path == note:
@@ -502,10 +499,10 @@ def require_place(path: Path, *, overwrite: bool) -> None:
 
 @contextmanager
 def claimed(path: Path, *, overwrite: bool) -> Iterator[None]:
-    """Hold a place while the block begins a capture there; give it back if it fails.
+    """Reserve a capture's path for the block; delete a new file if the block fails.
 
-    `path`, `overwrite`: as for `require_place`; folders are made. Raises
-    `CaptureError`: as `require_place`, or if the file cannot be made.
+    `path`, `overwrite`: as for `require_place`; parent folders are created. Raises
+    `CaptureError` as `require_place` does, or if the file cannot be created.
     """
     require_place(path, overwrite=overwrite)
     try:
@@ -524,10 +521,10 @@ def claimed(path: Path, *, overwrite: bool) -> Iterator[None]:
         raise
 
 
-# --- samples: captures for where nothing may be captured -----------------------------
+# --- sample captures, for machines where capturing is not allowed ---
 
 FOLDER = Path(__file__).parent / "sample_files"
-"""Where they lie: a capture and its note each."""
+"""The folder of the samples, each a capture file and its note."""
 
 
 def names() -> list[str]:
@@ -552,17 +549,17 @@ PLACES = (
     "/Applications/Wireshark.app/Contents/MacOS/Wireshark",
     "C:\\Program Files\\Wireshark\\Wireshark.exe",
 )
-"""Where it stands on systems that do not have it on their path."""
+"""Wireshark's install paths on systems where it is not on the PATH."""
 
 RESOLVE_HOSTS = ("-N", "n")
 """Show hosts by the names that the file gives them."""
 
 _started: list[subprocess.Popen[bytes]] = []
-"""Those that may still be open; they outlive us."""
+"""Wireshark processes that may still be running; they outlive this process."""
 
 
 def open_in_wireshark(path: Path) -> str:
-    """Open a capture in Wireshark; return a sentence: what was done, or what to do."""
+    """Open a capture in Wireshark; return a status message or instructions."""
     program = shutil.which("wireshark") or next(filter(os.path.exists, PLACES), None)
     if program is None:
         return (

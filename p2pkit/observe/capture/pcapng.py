@@ -1,7 +1,7 @@
-"""pcapng: the few kinds of blocks that our captures are made of.
+"""Encode and decode the pcapng block types that p2pkit's captures use.
 
-A file is a sequence of blocks; each says its type and its length, so that a reader
-skips what it does not know. Times are nanoseconds since 1970.
+A file is a sequence of blocks; each states its type and length, so a reader can skip
+unknown ones. Times are nanoseconds since 1970.
 
 Source: the Internet draft "PCAP Now Generic (pcapng) Capture File Format".
 """
@@ -16,14 +16,14 @@ from typing import NamedTuple
 
 SECTION, INTERFACE, NAMES, STATISTICS, PACKET = 0x0A0D0D0A, 1, 4, 5, 6
 LOCAL = 0x8000_0000
-"""Types from here on are nobody's: readers of other people skip them."""
+"""Block types from here up are for local use; other programs skip them."""
 RING_BLOCK, GAP = LOCAL | 0x7032_7001, LOCAL | 0x7032_7002
-"""A block of a ring as it came; bytes that are of no use any more."""
+"""Local block types: a raw block of a packet ring, and unused filler bytes."""
 
 ETHERNET, RAW_IP = 1, 101
 """Link types."""
 MAX_BLOCK_BYTES = 16 << 20
-"""Longest block that is believed in."""
+"""Maximum block length; a longer one is treated as damage."""
 
 _COMMENT = 1
 _HEAD = struct.Struct("<II")
@@ -32,33 +32,33 @@ _PACKET_HEAD = struct.Struct("<7I")
 
 
 def block(kind: int, body: bytes) -> bytes:
-    """Return a block; `body` is filled up to whole words of four bytes."""
+    """Return a block, padding `body` to a multiple of four bytes."""
     body += bytes(-len(body) % 4)
     length = len(body) + 12
     return _HEAD.pack(kind, length) + body + _TAIL.pack(length)
 
 
 def section() -> bytes:
-    """Return the block that a file begins with."""
+    """Return the Section Header Block that starts a file."""
     body = struct.pack("<IHHq", 0x1A2B3C4D, 1, 0, -1)
     return block(SECTION, body + options([(4, _application().encode())]))
 
 
 def interface(name: str, link: int = ETHERNET, taken: str = "") -> bytes:
-    """Return the block of an interface.
+    """Return an Interface Description Block.
 
-    `name`: such as ``lo``. `link`: what its packets begin with. `taken`: which packets
-    were taken, as a note; all if empty.
+    `name`: such as ``lo``. `link`: its link type. `taken`: the capture filter, stored
+    for information; empty means all packets.
     """
     body = struct.pack("<HHI", link, 0, 0)
-    told = [(2, name.encode()), (9, b"\x09")]  # times count in 10**-9 s
+    told = [(2, name.encode()), (9, b"\x09")]  # timestamps are in nanoseconds
     if taken:
         told.append((11, b"\0" + taken.encode()))
     return block(INTERFACE, body + options(told))
 
 
 def names(pairs: Iterable[tuple[str, str]]) -> bytes:
-    """Return the block that gives IPv4 addresses names; pairs of host and name."""
+    """Return a Name Resolution Block for pairs of IPv4 address and name."""
     body = b""
     for host, name in pairs:
         value = socket.inet_aton(host) + name.encode() + b"\0"
@@ -67,7 +67,7 @@ def names(pairs: Iterable[tuple[str, str]]) -> bytes:
 
 
 def statistics(at_ns: int, began_ns: int, seen: int, dropped: int, kept: int) -> bytes:
-    """Return the block that says what the kernel saw of the first interface."""
+    """Return an Interface Statistics Block for the first interface."""
     counts = [(4, seen), (7, dropped), (8, kept)]
     told = [(2, _time(began_ns)), (3, _time(at_ns))]
     told += [(kind, struct.pack("<Q", count)) for kind, count in counts]
@@ -75,10 +75,10 @@ def statistics(at_ns: int, began_ns: int, seen: int, dropped: int, kept: int) ->
 
 
 def packet(at_ns: int, wire_bytes: int, data: bytes, ending: bytes) -> bytes:
-    """Return the block of a packet of the first interface.
+    """Return an Enhanced Packet Block for the first interface.
 
-    `at_ns`: when it was seen. `wire_bytes`: how long it was; more than `data` if that
-    was cut. `data`: what was kept of it. `ending`: its options, see `comment`.
+    `at_ns`: the capture time. `wire_bytes`: the original length, which exceeds that of
+    `data` if it was truncated. `ending`: the block's options; see `comment`.
     """
     length, padding = len(data), -len(data) % 4
     total = 32 + length + padding + len(ending)
@@ -89,18 +89,18 @@ def packet(at_ns: int, wire_bytes: int, data: bytes, ending: bytes) -> bytes:
 
 
 def comment(text: str) -> bytes:
-    """Return the options of a packet with a comment; none for an empty one."""
+    """Encode a packet comment as options; return empty bytes for empty text."""
     return options([(_COMMENT, text.encode())])
 
 
 def options(told: Iterable[tuple[int, bytes]]) -> bytes:
-    """Return options and their end; those without a value are left out."""
+    """Encode options and their end marker, omitting those with an empty value."""
     found = b"".join(_option(kind, value) for kind, value in told if value)
     return found + bytes(4) if found else b""
 
 
 class Block(NamedTuple):
-    """A block of a file, of which only the head was looked at."""
+    """The type and byte range of a block whose body has not been parsed."""
 
     kind: int
     start: int
@@ -108,7 +108,7 @@ class Block(NamedTuple):
 
 
 def blocks(data: bytes | memoryview, start: int = 0) -> Iterator[Block]:
-    """Yield the whole blocks in `data`; ends early where they make no sense."""
+    """Yield the complete blocks in `data`, stopping at the first invalid one."""
     while start + 12 <= len(data):
         kind, length = _HEAD.unpack_from(data, start)
         if not 12 <= length <= MAX_BLOCK_BYTES or length % 4:

@@ -1,6 +1,6 @@
-"""Reading: all that is known of the packets of a file, column by column.
+"""Parse the packets of a capture file into columns, and classify them.
 
-`Reading` is made in one pass and shared by the table, the messages and the ledger.
+A `Reading` is built in one pass and shared by the table, the messages and the ledger.
 Read first: ``headers.py``, ``wires/wire.py``. Read next: ``streams.py``.
 """
 
@@ -37,49 +37,48 @@ CARRIED = {
     h.TCP: "tcp", h.UDP: "udp", h.ICMP: "icmp", h.ICMP6: "icmp", NOT_IP: "other",
     h.FRAGMENT: "fragment", h.MALFORMED: "malformed", UNKNOWN_LINK: "unknown link",
 }  # fmt: skip
-"""What a packet is called that carries none of our messages; `OTHER_IP` if nothing here
-fits."""
+"""Protocol labels for packets without a recognized message; default `OTHER_IP`."""
 
 OTHER_IP = "other ip"
 
 UNREACHABLE = {h.ICMP: 3, h.ICMP6: 1}
-"""By which number ICMP says that something could not be delivered."""
+"""The ICMP and ICMPv6 type numbers for Destination Unreachable."""
 
 SERVICES = (53, 67, 68, 123, 137, 138, 161, 162, 546, 547, 1900, 3702, 5353, 5355)
-"""Ports of names, addresses, clocks and devices, which speak on every network: what is
-said there makes nobody a node."""
+"""Ports of ubiquitous services such as DNS, DHCP, NTP and device discovery; traffic on
+them never identifies an endpoint as a node."""
 
 MOST_TRIES = 3
-"""Messages of one end that are decoded to see whether it is a node."""
+"""Maximum messages decoded per endpoint to decide whether it is a node."""
 
 
 @dataclass(frozen=True)
 class Datagrams:
-    """Datagrams with something in them."""
+    """UDP datagrams with a non-empty payload."""
 
-    packet: Ints  # the packet by which each had come, in order
-    payload: Stretches  # what they carry
-    is_cut: Mask  # of which of them the capture has only a part
+    packet: Ints  # the packet that completed each datagram, in order
+    payload: Stretches  # their payloads
+    is_cut: Mask  # which of them the capture truncated
 
     def __len__(self) -> int:
         return len(self.packet)
 
     def __getitem__(self, some: Mask | Ints) -> Datagrams:
-        """Return some of them, in the same order."""
+        """Return the selected datagrams, in the same order."""
         which = np.flatnonzero(some) if some.dtype == np.bool_ else some
         if len(which) == len(self):
-            return self  # to copy a million costs a tenth of all that is done with them
+            return self  # copying a million would add a tenth to the total time
         return Datagrams(self.packet[which], self.payload[which], self.is_cut[which])
 
 
 class Reading:
-    """The packets of one capture file.
+    """The parsed packets of one capture file.
 
-    `records`: where they lie. `protocol`: what the nodes run. All that they say belongs
-    to it; who is a node shows in what it says, unless `names` has it. Messages that
-    give themselves away are known without it: those of the Mainline DHT, and the kit's
-    own. `names`: names of nodes by ``HOST:PORT``, or by host. `began_ns`: when the run
-    began, in nanoseconds since 1970; the first packet if not given.
+    `records`: the packet index. `protocol`: the nodes' protocol, assumed for all their
+    traffic; endpoints not in `names` are recognized as nodes by their messages.
+    Mainline DHT and p2pkit messages are detected even without it. `names`: node names
+    by ``HOST:PORT`` or by host. `began_ns`: the run's start in nanoseconds since 1970;
+    defaults to the time of the first packet.
     """
 
     def __init__(
@@ -108,17 +107,17 @@ class Reading:
 
     @cached_property
     def hosts(self) -> list[str]:
-        """What to call each of the endpoints."""
+        """The display name of each endpoint."""
         return self.endpoints.named(self.names)
 
     @property
     def at_s(self) -> Any:
-        """When each packet was taken, in seconds of the run."""
+        """Each packet's capture time, in seconds of the run."""
         return (self.records.at_ns - self.began_ns) / 1e9
 
     @cached_property
     def datagrams(self) -> tuple[Datagrams, Datagrams]:
-        """Those that came in a packet each, and those that came in fragments."""
+        """The unfragmented datagrams, and those reassembled from fragments."""
         headers = self.headers
         some = np.flatnonzero((headers.carried == h.UDP) & (headers.payload_bytes > 0))
         payload = headers.payload[some]
@@ -142,12 +141,12 @@ class Reading:
 
     @property
     def types(self) -> Types:
-        """The type of each packet: its message's class, or what TCP does with it."""
+        """Each packet's type: its message class, or its kind of TCP segment."""
         return self._typed[1]
 
     @property
     def answers(self) -> Ints:
-        """Which packet each one answers; -1 where that is not known."""
+        """For each packet, the index of the request it answers; -1 if unknown."""
         return self._typed[2]
 
     def _type_all(self) -> tuple[Types, Types, Ints]:
@@ -181,7 +180,7 @@ class Reading:
         return [(self.wire, some[is_spoken]), *others]
 
     def _guessed(self, some: Datagrams) -> list[tuple[Wire, Datagrams]]:
-        """Return which datagrams give their wire away."""
+        """Group the datagrams whose wire format can be detected from their bytes."""
         parts: dict[str, tuple[Wire, list[Ints]]] = {}
         for chunk in chunks(len(some)):
             for wire, those in guess(some.payload[chunk]):
@@ -189,10 +188,10 @@ class Reading:
         return [(wire, some[np.concatenate(found)]) for wire, found in parts.values()]
 
     def _is_spoken(self, some: Datagrams, wire: Wire) -> Mask:
-        """Tell which datagrams speak the wire that was named.
+        """Return a mask of the datagrams that use the given wire format.
 
-        Known nodes speak nothing else. Among strangers a node is who has said or heard
-        a message; what else passes there is damaged, if it begins like one.
+        Known nodes use no other format. An unknown endpoint is a node if it sent or
+        received a valid message; its other datagrams that start like one are malformed.
         """
         ends = self.endpoints
         source, to = ends.source[some.packet], ends.destination[some.packet]
@@ -218,7 +217,7 @@ class Reading:
         return np.asarray(is_known | (speaks & may_be))
 
     def _answers(self, dht: list[Datagrams], kinds: Types) -> Ints:
-        """Return which packet each one answers; only KRPC's answers do not say."""
+        """Match KRPC responses, which do not name their method, to their queries."""
         answers = np.full(len(self), -1, np.int64)
         if not dht:
             return answers
@@ -251,7 +250,7 @@ def _asked(payload: Stretches, question: Callable[[Stretches], Mask]) -> Mask:
 def _nodes(
     payload: Stretches, wire: Wire, sought: Ints, ends: tuple[Ints, Ints], count: int
 ) -> Mask:
-    """Return which of `count` endpoints have said or heard a message that decodes."""
+    """Return which of `count` endpoints sent or received a decodable message."""
     source, to = ends
     found = np.zeros(count, np.bool_)
     for _ in range(MOST_TRIES):
@@ -287,18 +286,18 @@ def read(
     began_ns: int | None = None,
     most_rings: int = 0,
 ) -> Reading:
-    """Read a capture file, see `Reading` and, for `most_rings`, `read_records`.
+    """Read a capture file; see `Reading` and, for `most_rings`, `read_records`.
 
-    Raises `CaptureError` if the file is no capture; what is damaged is read as far as
-    it goes.
+    Raises `CaptureError` if it is not a capture. A damaged file is read up to the
+    damage.
     """
     return Reading(read_records(path, most_rings), protocol, names, began_ns)
 
 
 def _type_segments(headers: Headers, kinds: Types) -> None:
-    """Say what TCP does with each segment; what carries something is data."""
+    """Label each TCP segment by its flags, or as data if it has a payload."""
     flags, is_tcp = headers.flags, headers.carried == h.TCP
-    # The last that fits counts.
+    # The last match wins.
     for name, fits in (
         ("ack", is_tcp),
         ("fin", is_tcp & (flags & h.FIN != 0)),
@@ -311,7 +310,7 @@ def _type_segments(headers: Headers, kinds: Types) -> None:
 
 
 def _type_control(headers: Headers, kinds: Types) -> None:
-    """Say of a message of ICMP whether something could not be delivered."""
+    """Label the ICMP Destination Unreachable messages."""
     for number, unreachable in UNREACHABLE.items():
         some = np.flatnonzero(headers.carried == number)
         network = headers.network[some]
@@ -335,9 +334,9 @@ def table(reading: Reading) -> pd.DataFrame:
     Columns
     -------
     at_s : float
-        Seconds since the run began; in a foreign file, since its first packet.
+        Seconds since the run began; in a third-party file, since its first packet.
     source, destination : category
-        Names of nodes; ``HOST:PORT`` of who has none.
+        Names of nodes; ``HOST:PORT`` for unnamed endpoints.
     source_address, destination_address : category
         ``HOST:PORT``.
     protocol : category
@@ -348,13 +347,13 @@ def table(reading: Reading) -> pd.DataFrame:
         where the capture has only a part of it. For TCP ``syn``, ``ack``, ``fin``,
         ``rst`` or ``data``.
     answers : category
-        Of a reply of KRPC, which does not say so itself, the class of its question.
+        For a KRPC response, which does not name its method, the class of its query.
     link_bytes, network_bytes, transport_bytes, payload_bytes, wire_bytes : int
         Bytes by layer on the wire; the four add up to the fifth.
     truncated : bool
         Whether the capture holds only a part of the packet.
     offset : int
-        Where the packet lies in the file.
+        The packet's byte offset in the file.
     """
     headers, ends, records = reading.headers, reading.endpoints, reading.records
     columns: dict[str, Any] = {"at_s": reading.at_s}
@@ -375,14 +374,14 @@ def table(reading: Reading) -> pd.DataFrame:
 
 
 def answers_column(reading: Reading) -> Any:
-    """Return the type of what each packet answers."""
+    """Return, for each packet, the type of the request that it answers."""
     types, answers = reading.types, reading.answers
     codes = np.where(answers >= 0, types.codes[answers], -1)
     return types_column(Types(codes, types.names))
 
 
 def types_column(types: Types) -> Any:
-    """Return types as a column whose categories all occur."""
+    """Return types as a categorical column without unused categories."""
     count = np.bincount(types.codes[types.codes >= 0], minlength=len(types.names))
     used = np.flatnonzero(count)
     places = np.full(len(types.names) + 1, -1, np.int64)

@@ -1,12 +1,11 @@
-"""Recordings: a process of its own empties a ring into a file.
+"""Recording: a dedicated process drains a packet ring into a file.
 
-`Recording` is the side of whoever started it, `Recorder` the process: one thread that
-does nothing else, so that neither a busy notebook nor a busy host makes packets wait.
-It is told what to do in lines of JSON on the socket that is its stdin, and answers
-each. When whoever started it is gone, in whatever way, it ends the capture, finishes
-the file and goes.
+`Recording` is the parent's handle, and `Recorder` runs in the child: a single thread
+with no other work, so that a busy notebook or host cannot delay it. It receives
+commands as JSON lines on its stdin socket, and replies to each. If the parent exits for
+any reason, it stops the capture, finishes the file and exits.
 
-The file is a capture at every moment, see `Spool`. Read first: ``ring.py``.
+The file is a valid capture at all times; see `Spool`. Read first: ``ring.py``.
 """
 
 from __future__ import annotations
@@ -47,27 +46,27 @@ from p2pkit.observe.capture.ring import (
 )
 
 START_S = 30.0
-"""How long the recorder may take to be there; it takes a quarter of a second."""
+"""Timeout for the recorder to start; it usually takes a quarter of a second."""
 
 FINISH_S = 600.0
-"""How long it may take to finish a file; it takes two seconds for a million packets."""
+"""Timeout for finishing a file; a million packets take two seconds."""
 
 CLOSE_S = 60.0
-"""How long it may take to end when nobody asked for a report, the file included."""
+"""Timeout for the recorder to finish its file and exit when closed without a report."""
 
 
 class Recording:
-    """Packets of one interface on their way into a file.
+    """A recording of one interface's packets to a file.
 
-    Between `begin` and `stop` the kernel takes them; a process of its own empties the
-    ring all the while, and then finishes the file.
+    The kernel captures between `begin` and `stop`; a child process drains the ring
+    meanwhile, and then finishes the file.
 
-    `sock`: a raw packet socket of protocol 0, with a filter if one is wanted; closed
-    with the recording. `path`: a file that begins with its section and its interface.
-    `interface`: where packets are taken, such as ``lo``. `nodes`: the nodes known by
-    now, by where they listen. `limit_bytes`: how long the file may get while packets
-    come. `blocks`, `block_bytes`: shape of the ring, see `Ring`. Raises `CaptureError`
-    if there can be no ring; the sentence has the kernel's reason.
+    `sock`: a raw packet socket of protocol 0, optionally with a filter; closed with the
+    recording. `path`: a file that already has its section and interface blocks.
+    `interface`: such as ``lo``. `nodes`: the names of the nodes known so far, by listen
+    address. `limit_bytes`: the maximum file size while recording. `blocks`,
+    `block_bytes`: the ring's size; see `Ring`. Raises `CaptureError`, with the kernel's
+    reason, if the ring cannot be created.
     """
 
     def __init__(
@@ -103,7 +102,7 @@ class Recording:
             raise
 
     def begin(self) -> None:
-        """Have packets taken from now on.
+        """Start capturing packets.
 
         Raises `CaptureError` if there is no such interface.
         """
@@ -114,15 +113,13 @@ class Recording:
             raise CaptureError(reason) from error
 
     def stop(self) -> None:
-        """Have packets taken no more; those that were are still to be written."""
+        """Stop capturing; packets already in the ring will still be written."""
         attach(self._sock, NOTHING)
 
     def finish(self, names: Names) -> Report:
-        """Have the file finished, and return what became of it.
+        """Finish the file, labeling packets with `names`, and return the report.
 
-        If the recorder has died, what it had written is finished here.
-
-        `names`: who is who by the end.
+        If the recorder has died, this process finishes the part that it had written.
         """
         self._names = names
         try:
@@ -134,10 +131,10 @@ class Recording:
             self.close()
 
     def close(self) -> None:
-        """End the recorder; what is not finished is finished by it first.
+        """Stop the recorder, which first finishes the file; safe to call twice.
 
-        If it does not end within `CLOSE_S` it is killed, its file is finished here, and
-        a warning says so. Twice does nothing.
+        If it does not exit within `CLOSE_S` it is killed, this process finishes the
+        file, and a warning is issued.
         """
         self._words.close()
         self._control.close()
@@ -155,14 +152,14 @@ class Recording:
             self._sock.close()
 
     def _rescued(self) -> str:
-        """Finish the file without its recorder; return what is in it, in words."""
+        """Finish the file without the recorder; describe what was recovered."""
         try:
             return f"the {finish(self._path, self._names).packets:,} packets"
         except OSError as error:
             return f"what can be read ({error.strerror})"
 
     def _finish_instead(self, why: str) -> Report:
-        seen = kernel_counts(self._sock)  # our descriptor is a copy of the dead one's
+        seen = kernel_counts(self._sock)  # the dead recorder shared this socket
         census = finish(self._path, self._names)
         unsaved = seen.packets - seen.dropped - census.packets
         trouble = f"{why}: what it had written is kept"
@@ -200,7 +197,7 @@ class Recording:
 
 
 class _Gone(CaptureError):
-    """The recorder process is no more."""
+    """The recorder process has exited or stopped responding."""
 
 
 def _named(names: Mapping[Address, str]) -> dict[str, str]:
@@ -210,34 +207,34 @@ def _named(names: Mapping[Address, str]) -> dict[str, str]:
 # --- the process ---------------------------------------------------------------------
 
 LAST_S = 1.0
-"""How long the last packets are waited for; the kernel hands them over in 50 ms."""
+"""Timeout for the last packets; the kernel normally delivers them within 50 ms."""
 
 
 class Order(msgspec.Struct, frozen=True):
-    """What a recorder is started for."""
+    """The configuration that a recorder is started with."""
 
-    sock: int  # descriptor of a raw packet socket that has heard nothing yet
-    path: str  # the file, which begins with its section and its interface
-    interface: str  # where packets are taken
-    # Nodes known by now, by ``HOST:PORT``; for a file that nobody asks to finish
+    sock: int  # descriptor of a raw packet socket that is not yet bound
+    path: str  # the file, which already has its section and interface blocks
+    interface: str  # the interface to capture on
+    # Nodes known so far, by ``HOST:PORT``; used if the parent sends no final names
     nodes: dict[str, str]
-    # Shape of the ring
+    # Size of the ring
     blocks: int
     block_bytes: int
-    limit_bytes: int  # how long the file may get while packets come
+    limit_bytes: int  # maximum file size while recording
 
 
 class Report(msgspec.Struct, frozen=True):
-    """What became of a recording."""
+    """The outcome of a recording."""
 
-    # What the kernel counted; the dropped are among the seen
+    # The kernel's counters; `seen` includes `dropped`
     seen: int
     dropped: int
     freezes: int
-    unsaved: int  # packets that came and could not be kept
-    # Why not, or what ended it early, as a sentence; empty if all went well
+    unsaved: int  # packets captured but not saved
+    # Why packets were not saved or the recording ended early; empty on success
     trouble: str
-    census: Census  # what stands in the file
+    census: Census  # counts of the packets in the file
 
 
 class Recorder:
@@ -255,7 +252,7 @@ class Recorder:
         self._trouble = ""
 
     def run(self) -> None:
-        """Record until our parent says how to finish, or is gone."""
+        """Record until the parent sends the finish command or exits."""
         self._tell({})
         self._record()
         word = self._hear()
@@ -266,7 +263,7 @@ class Recorder:
         self._tell(msgspec.to_builtins(self._finish(names)))
 
     def _record(self) -> None:
-        """Empty the ring until a word comes, or our parent is gone."""
+        """Drain the ring until the parent sends a command or exits."""
         poll = select.poll()
         poll.register(self._control, select.POLLIN)
         poll.register(self._ring, select.POLLIN | select.POLLERR)
@@ -279,7 +276,7 @@ class Recorder:
                 return
 
     def _note_error(self) -> None:
-        """Say that the interface went away: there is nothing more to come."""
+        """Record the error if the interface was removed, which ends the capture."""
         number = self._sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
         if number:
             self._trouble = (
@@ -288,7 +285,7 @@ class Recorder:
             )
 
     def _take_the_rest(self) -> None:
-        """Empty the ring until all that the kernel took has come."""
+        """Drain the ring until every packet that the kernel counted is read."""
         deadline_s = time.monotonic() + LAST_S
         self._seen = seen = kernel_counts(self._sock)
         while self._taken < seen.packets - seen.dropped:
@@ -310,7 +307,7 @@ class Recorder:
         ending = pcapng.statistics(
             time.time_ns(), self._began_ns, found.packets, found.dropped, census.packets
         )
-        with contextlib.suppress(OSError):  # a full disk has no room for it
+        with contextlib.suppress(OSError):  # the disk may be full
             os.write(self._file, ending)
         return Report(
             *found,
@@ -324,7 +321,7 @@ class Recorder:
         return json.loads(line) if line.endswith(b"\n") else None
 
     def _tell(self, said: dict[str, Any]) -> None:
-        with contextlib.suppress(OSError):  # whoever started us is gone
+        with contextlib.suppress(OSError):  # the parent has exited
             self._control.sendall(json.dumps(said).encode() + b"\n")
 
 
@@ -334,7 +331,7 @@ def _by_address(names: dict[str, str]) -> dict[Address, str]:
 
 def main() -> None:
     """Run as the recorder; stdin is the control socket."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is our parent's affair
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C
     control = socket.socket(fileno=os.dup(0))
     line = b""
     while not line.endswith(b"\n"):
@@ -349,26 +346,24 @@ def main() -> None:
 
 # --- the file ------------------------------------------------------------------------
 
-_HEAD = struct.Struct("<III")  # type, length of all, length of what came
+_HEAD = struct.Struct("<III")  # block type, total length, ring block length
 _TAIL = struct.Struct("<I")
 _AROUND_BYTES = 16
 
 
 class Spool:
-    """Takes blocks of a ring to a file, up to a limit.
+    """Appends raw ring blocks to a file, up to a size limit.
 
-    While packets come, blocks are written as they are: a copy costs a third of a
-    microsecond a packet, where to write each packet costs two. They stand in the file
-    as pcapng blocks of a kind that other programs skip. In the end `finish` turns them
-    into packets, in the same file and from front to back: a packet takes less room in
-    pcapng than in the ring, so what is written never reaches what is still to be read.
+    During a capture, blocks are written unparsed: that costs 0.33 microseconds per
+    packet, against 2 for converting each packet. They are stored as pcapng blocks of a
+    type that other programs skip. Afterwards `finish` converts them to packets in
+    place, front to back: a packet is smaller in pcapng than in the ring, so the write
+    position never overtakes the read position. So a full disk or a killed recorder
+    loses nothing already on disk: any process may call `finish` later.
 
-    So a full disk, or the death of whoever records, costs nothing that was on the disk:
-    anybody may call `finish` later.
-
-    `file`: the descriptor of a file that is open for writing, at its end.
-    `limit_bytes`: how long it may get. `trouble`: why nothing is kept any more, as a
-    sentence; empty while all is well. `unsaved`: packets that came since then.
+    `file`: a descriptor open for writing, positioned at the end. `limit_bytes`: the
+    maximum file size. `trouble`: the error that stopped the writing; empty if there is
+    none. `unsaved`: the number of packets received since that error.
     """
 
     def __init__(self, file: int, limit_bytes: int) -> None:
@@ -377,13 +372,13 @@ class Spool:
         self.trouble, self.unsaved = "", 0
 
     def take(self, block: memoryview) -> None:
-        """Write a block; once it cannot be kept, only count what goes by."""
+        """Write a block; after a failure, only count the discarded packets."""
         if not (self.trouble or self._keep(block)):
             return
         self.unsaved += count_of(block)
 
     def _keep(self, block: memoryview) -> str:
-        """Write a block; return, and remember, why it could not be done."""
+        """Write a block; store and return the error message, empty on success."""
         padding = -len(block) % 4
         length = len(block) + padding + _AROUND_BYTES
         if self._bytes + length > self._limit_bytes:
@@ -404,17 +399,17 @@ class Spool:
 
     def _write(self, parts: list[bytes | memoryview], length: int) -> None:
         written = os.writev(self._file, parts)
-        if written < length:  # the disk is full within the block; this says why
+        if written < length:  # short write: write the rest to get the disk's error
             rest = b"".join(parts)[written:]
             while rest:
                 rest = rest[os.write(self._file, rest) :]
 
 
 def finish(path: Path, names: Names) -> Census:
-    """Turn what was spooled into packets with names; of a finished file, count.
+    """Convert spooled blocks to labeled packets in place, and count all packets.
 
-    `path`: a file that a `Spool` wrote, whole or cut at any place. `names`: who is who.
-    Raises `OSError` if the file cannot be read or written.
+    `path`: a file that a `Spool` wrote; it may be truncated or already finished. Raises
+    `OSError` if the file cannot be read or written.
     """
     with path.open("r+b", buffering=0) as file:
         return _Finishing(file.fileno(), Flows(names)).run()
@@ -430,7 +425,7 @@ class _Finishing:
         while self._read_to + 12 <= size:
             kind, length = struct.unpack("<II", os.pread(self._file, 8, self._read_to))
             if length < 12 or self._read_to + length > size:
-                break  # it was cut while this block was written
+                break  # the file was truncated within this block
             data = os.pread(self._file, length, self._read_to)
             self._read_to += length
             self._turn(kind, data)
@@ -458,12 +453,12 @@ class _Finishing:
         )
 
     def _put(self, data: bytes) -> None:
-        """Write behind what is written, and make what lies between a block to skip."""
+        """Append to the converted part, and mark the gap after it as a filler block."""
         start = self._written_to
         self._written_to += len(data)
         gap_bytes = self._read_to - self._written_to
         if not gap_bytes:
-            return  # nothing was turned yet: it stands where it is
+            return  # nothing converted yet, so the block is already in place
         assert gap_bytes >= 12, "packets take less room in pcapng than in the ring"
         head = struct.pack("<II", pcapng.GAP, gap_bytes)
         os.pwrite(self._file, data + head, start)

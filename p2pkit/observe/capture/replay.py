@@ -1,9 +1,9 @@
-"""Replay: a capture as flights and frames, which every view can draw.
+"""Convert a capture to flights and frames, which every view can draw.
 
-A capture sees a message once, where it was taken: so it is sent and heard at the same
-moment, and arrows of a space-time diagram stand upright. What is missing in a capture
-is missing here: who a node knows, and when it died. Edges are those that talked.
-Read first: ``messages.py``, ``observe/frames.py``.
+A capture sees each message once, so its send and receive times are equal, and arrows in
+a space-time diagram are vertical. A capture does not show a node's neighbors or when it
+died, so edges connect the nodes that exchanged messages. Read first: ``messages.py``,
+``observe/frames.py``.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from p2pkit.observe.capture.wires.wire import UNREAD
 from p2pkit.observe.frames import Film, Flight, Frame, Link, Mark, NodeFrame
 
 FRAMES = 400
-"""Frames of a film, if not said how long one is."""
+"""Number of frames in a film when no frame duration is given."""
 
 LEAST_STEP_S = 0.001
 
@@ -44,10 +44,9 @@ def flights(messages: Messages) -> list[Flight]:
 
 
 def film(messages: Messages, step_s: float | None = None) -> Film:
-    """Return a capture as a film: who talked to whom by then, message by message.
+    """Return a capture as a film of its messages and the links used so far.
 
-    `messages`: those of the capture. `step_s`: seconds of the run that one frame stands
-    for; a 400th of the whole if not given.
+    `step_s`: seconds of the run per frame; defaults to 1/400 of the capture's duration.
     """
     found = Film()
     for frame in frames(messages, step_s):
@@ -56,7 +55,7 @@ def film(messages: Messages, step_s: float | None = None) -> Film:
 
 
 def frames(messages: Messages, step_s: float | None = None) -> Iterator[Frame]:
-    """Yield the frames of `film`, the first one with all nodes that take part."""
+    """Yield the frames of `film`; the first one lists all participating nodes."""
     at_s = messages.at_s
     first_s = float(at_s.min(initial=np.inf)) if len(at_s) else 0.0
     wide_s = float(at_s.max() - first_s) if len(at_s) else 0.0
@@ -73,7 +72,7 @@ def frames(messages: Messages, step_s: float | None = None) -> Iterator[Frame]:
 
 
 class _Cast:
-    """Who takes part, what each has sent and heard so far, and who has met whom."""
+    """Tracks the nodes, their traffic totals and the links used so far."""
 
     def __init__(self, messages: Messages) -> None:
         self.messages, self.reading = messages, messages.reading
@@ -121,7 +120,7 @@ class _Cast:
 
 
 def _addresses(messages: Messages) -> Mapping[str, Address]:
-    """Return the address of everybody who said or heard something, by name."""
+    """Return the address of every sender and receiver, by name."""
     reading, found = messages.reading, dict[str, Address]()
     codes = np.unique(np.concatenate([messages.source, messages.destination]))
     for code in codes.tolist():

@@ -1,8 +1,9 @@
-"""A ring of packets that the kernel fills and we empty: Linux's TPACKET_V3.
+"""A memory-mapped packet ring that the kernel fills: Linux's TPACKET_V3.
 
-The kernel writes packets into blocks of memory that it shares with us, and hands a
-block over when it is full or `RETIRE_MS` old. So a packet costs neither a call nor a
-copy of its own, and nothing is lost at rates where a plain packet socket loses most.
+The kernel writes packets into blocks of shared memory, and hands a block over when it
+is full or `RETIRE_MS` old. So a packet needs no system call or extra copy, and none is
+lost at rates where a plain packet socket loses most.
+
 Source: the kernel's ``Documentation/networking/packet_mmap.rst`` and
 ``linux/if_packet.h``. Read next: ``recording.py``.
 """
@@ -25,10 +26,10 @@ from typing import NamedTuple
 from p2pkit.core import Address, TransportError
 from p2pkit.core.addresses import ForbiddenTarget, Targets
 
-# Socket filters: small programs by which the kernel takes some packets only.
+# Socket filters: small programs with which the kernel selects packets.
 #
-# Classic BPF, as ``linux/filter.h`` has it: each instruction is a code, two jumps and a
-# number. They are simple enough to be written out, so no libpcap is needed.
+# Classic BPF, as in ``linux/filter.h``: each instruction is an opcode, two jump offsets
+# and a constant. The filters are simple enough to write by hand, without libpcap.
 
 SO_ATTACH_FILTER = 26
 
@@ -41,11 +42,11 @@ Instruction = tuple[int, int, int, int]
 Program = tuple[Instruction, ...]
 
 NOTHING: Program = (_LEAVE,)
-"""Takes no packet."""
+"""A filter that rejects every packet."""
 
 
 def attach(sock: socket.socket, program: Program) -> None:
-    """Have the kernel ask a program about each packet from now on."""
+    """Attach a BPF filter to a socket."""
     code = b"".join(struct.pack("=HBBI", *one) for one in program)
     memory = ctypes.create_string_buffer(code, len(code))
     where = ctypes.addressof(memory)
@@ -66,14 +67,11 @@ _TYPE_AT, _FRAGMENT_AT, _PROTOCOL_AT, _SOURCE_AT, _TARGET_AT = 12, 20, 23, 26, 3
 _IPV4 = 0x0800
 
 MOST_RANGES = 400
-"""Ranges of ports that one program tells apart; a program has 4,096 instructions."""
+"""Maximum port ranges in one filter, which is limited to 4,096 instructions."""
 
 
 def of_network(network: str) -> Program:
-    """Return a program that takes IPv4 packets from or to a network.
-
-    `network`: such as ``127.5.0.0/16``.
-    """
+    """Return a filter for IPv4 packets from or to a network like ``127.5.0.0/16``."""
     found = ipaddress.IPv4Network(network)
     mask, number = int(found.netmask), int(found.network_address)
     return (
@@ -91,10 +89,10 @@ def of_network(network: str) -> Program:
 
 
 def of_ports(ports: Iterable[int]) -> Program:
-    """Return a program that takes UDP and TCP packets from or to some ports.
+    """Return a filter for UDP and TCP packets from or to the given ports.
 
-    Later fragments of a datagram have no ports and are left. With more than
-    `MOST_RANGES` ranges the nearest are taken together, and what lies between.
+    Later fragments of a datagram have no ports and are rejected. Beyond `MOST_RANGES`
+    ranges the closest are merged, which also admits the ports between them.
     """
     tests = []
     for low, high in ranges_of(ports):
@@ -139,10 +137,10 @@ def ranges_of(ports: Iterable[int]) -> list[tuple[int, int]]:
 
 
 BLOCK_BYTES = 1 << 20
-"""Size of a block: longer than any packet of loopback, 65,549 bytes."""
+"""Size of a ring block; it must exceed the largest loopback packet, 65,549 bytes."""
 
 BLOCKS = 64
-"""Blocks of a ring: four seconds at 50,000 small datagrams a second."""
+"""Blocks per ring: four seconds at 50,000 small datagrams per second."""
 
 SOL_PACKET = 263
 
@@ -158,13 +156,13 @@ RETIRE_MS = 50
 """Age at which the kernel hands over a block that is not full."""
 
 FRAME_BYTES = 2048
-"""Only has to divide a block: in this version packets lie end to end."""
+"""Frame size; it only has to divide the block size, since V3 packs packets tightly."""
 
 BLOCK_HEAD_AT, BLOCK_HEAD = 12, struct.Struct("=III")
-"""Of a block: its packets, the offset of the first, and the bytes in use."""
+"""Block header fields: packet count, offset of the first packet, and bytes in use."""
 
 PACKET_HEAD = struct.Struct("=6IH")
-"""Step to the next, s, ns, bytes kept, bytes on the wire, -, offset of the data."""
+"""Packet header: next offset, s, ns, stored and wire length, status, data offset."""
 
 _STATUS_AT, _STATUS = 8, struct.Struct("=I")
 
@@ -172,7 +170,7 @@ _TO_USER = 1
 
 
 class Seen(NamedTuple):
-    """What the kernel counted: packets that passed the filter, with those dropped."""
+    """The kernel's counters; `packets` passed the filter, and includes `dropped`."""
 
     packets: int = 0
     dropped: int = 0
@@ -180,19 +178,18 @@ class Seen(NamedTuple):
 
 
 def kernel_counts(sock: socket.socket) -> Seen:
-    """Return what the kernel has counted at a ring's socket since it was last asked."""
+    """Read and reset the kernel's counters for a ring's socket."""
     found = sock.getsockopt(SOL_PACKET, PACKET_STATISTICS, 12)
     return Seen(*struct.unpack("=3I", found))
 
 
 class Ring:
-    """Packets of one interface; nothing arrives before `begin`.
+    """A packet ring for one interface; it receives nothing before `begin`.
 
-    `sock`: a raw packet socket of protocol 0, which has heard nothing yet; may come
-    from another network namespace. The ring does not close it. `blocks`: how many
-    blocks of `block_bytes`; memory that cannot be swapped out. `block_bytes`: a power
-    of two, at least a page. Raises `OSError` if the kernel has no such rings, or not
-    the memory.
+    `sock`: an unbound raw packet socket of protocol 0, possibly from another network
+    namespace; the ring does not close it. `blocks`: the number of blocks; their memory
+    cannot be swapped out. `block_bytes`: a power of two, at least a page. Raises
+    `OSError` if the kernel lacks TPACKET_V3 or the memory.
     """
 
     def __init__(
@@ -202,7 +199,7 @@ class Ring:
         size = blocks * block_bytes
         shape = (block_bytes, blocks, FRAME_BYTES, size // FRAME_BYTES, RETIRE_MS, 0, 0)
         sock.setsockopt(SOL_PACKET, PACKET_VERSION, TPACKET_V3)
-        # Loopback shows each packet twice, going out and coming in: take it once.
+        # Loopback shows each packet twice, outgoing and incoming: keep one.
         sock.setsockopt(SOL_PACKET, PACKET_IGNORE_OUTGOING, 1)
         sock.setsockopt(SOL_PACKET, PACKET_RX_RING, struct.pack("=7I", *shape))
         self._memory = mmap.mmap(sock.fileno(), size)
@@ -211,17 +208,17 @@ class Ring:
         self._poll.register(sock, select.POLLIN)
 
     def begin(self, interface: str) -> None:
-        """Have packets of an interface arrive from now on.
+        """Start receiving the packets of an interface.
 
         Raises `OSError` if there is no such interface, or it is down.
         """
         self._sock.bind((interface, ETH_P_ALL))
 
     def drain(self, take: Callable[[memoryview], None]) -> int:
-        """Give every block that the kernel has handed over to `take`, and then back.
+        """Pass each ready block to `take`, then release it to the kernel.
 
-        `take`: is lent the bytes in use of a block, and keeps nothing of them. Returns
-        int: how many packets the blocks held.
+        `take` receives a view of the block's used bytes, and must not keep it. Returns
+        the number of packets in the blocks.
         """
         packets = 0
         with memoryview(self._memory) as memory:
@@ -239,11 +236,11 @@ class Ring:
                 packets += count
 
     def wait(self, limit_s: float) -> None:
-        """Wait until the kernel hands a block over, at most so long."""
+        """Wait up to `limit_s` for a block to become ready."""
         self._poll.poll(limit_s * 1000)
 
     def fileno(self) -> int:
-        """Return what to poll for blocks."""
+        """Return the descriptor to poll for ready blocks."""
         return self._sock.fileno()
 
     def close(self) -> None:
@@ -251,7 +248,7 @@ class Ring:
 
 
 class RingPacket(NamedTuple):
-    """A packet as it lies in a block."""
+    """A packet as stored in a ring block."""
 
     at_ns: int
     wire_bytes: int
@@ -282,16 +279,16 @@ _ASKS = (0x1E, 0x23, 0x2B)  # <linux/ethtool.h>: TSO, GSO, GRO
 
 
 class Interface(NamedTuple):
-    """What an interface does to packets."""
+    """An interface's MTU and offload setting."""
 
-    mtu: int = 0  # longest IP packet in bytes; 0 if that is not known
-    # Whether it takes TCP segments longer than that, so that a capture shows fewer and
-    # longer packets than a wire would carry; None if that is not known
+    mtu: int = 0  # maximum IP packet size in bytes; 0 if unknown
+    # Whether segmentation offload is on, so that a capture shows fewer and longer TCP
+    # segments than a physical link would carry; None if unknown
     offload: bool | None = None
 
 
 def interface_at(sock: socket.socket, name: str) -> Interface:
-    """Return what is known of an interface in the network that a socket belongs to."""
+    """Return the settings of an interface in a socket's network namespace."""
     if sys.platform != "linux":
         return Interface()
     import fcntl
@@ -312,30 +309,30 @@ def interface_at(sock: socket.socket, name: str) -> Interface:
     return Interface(mtu, any(found) if found else None)
 
 
-# Crafted packets: the last look at one before it leaves.
+# Validation of crafted packets before they are sent.
 #
-# Whoever builds packets by hand can hide where they go: a list of addresses, an option
-# that routes by way of others, a packet inside a packet, another link header. So nobody
-# looks at what was meant. The finished bytes are read as the kernel will read them, and
-# they leave only if they are one plain packet between nodes of the cluster.
+# A handmade packet can hide its destination: with a list of addresses, a source routing
+# option, a tunneled packet, or another link header. So the check ignores how the packet
+# was described. It parses the final bytes as the kernel will, and allows them only if
+# they are one plain packet between nodes of the cluster.
 
 HEADER = struct.Struct("!BBHHHBBH4s4s")
 
 PORTS = struct.Struct("!HH")
 
 PLAIN_IPV4 = 0x45
-"""Version 4, and a header of five words: one without options."""
+"""First byte of an IPv4 header without options: version 4, five words."""
 
 RESERVED_OR_PART = 0xBFFF
-"""Bits of the third word of an IP header that a whole packet has not set."""
+"""The reserved, more-fragments and offset bits; all zero in an unfragmented packet."""
 
 TCP, UDP = 6, 17
 
 
 class ForbiddenPacket(ForbiddenTarget):
-    """A crafted packet is not one whose way can be told from its first header.
+    """A crafted packet's route cannot be determined from its first header.
 
-    `target`: what it is instead.
+    `target`: a description of what is wrong with it.
     """
 
     def _sentence(self, target: object) -> str:
@@ -348,12 +345,12 @@ class ForbiddenPacket(ForbiddenTarget):
 def require_ours(
     data: bytes, targets: Targets, own: Collection[Address] = ()
 ) -> tuple[Address, Address]:
-    """Return source and destination of a packet that may leave.
+    """Validate a crafted packet, and return its source and destination.
 
-    `data`: the finished packet, from its IP header on. `targets`: the nodes of the
-    cluster. `own`: addresses that whoever sends holds itself, and hears answers at.
-    Raises `ForbiddenPacket` if it is anything but one plain packet. Raises
-    `ForbiddenTarget` if it goes to what is no node, or claims to come from elsewhere.
+    `data`: the final packet, from its IP header on. `targets`: the nodes of the
+    cluster. `own`: the sender's own addresses, where it receives responses. Raises
+    `ForbiddenPacket` if it is anything but one plain packet. Raises `ForbiddenTarget`
+    if its destination is not a node, or its source is neither a node nor in `own`.
     """
     why = _what_is_odd(data)
     if why:
@@ -368,7 +365,7 @@ def require_ours(
 
 
 def _what_is_odd(data: bytes) -> str:
-    """Return why a packet is not a plain one; nothing if it is."""
+    """Return why a packet is not a plain one; empty if it is."""
     if len(data) < HEADER.size + PORTS.size:
         return f"{len(data)} bytes are no packet"
     first, _, length, _, part, _, carried, *_ = HEADER.unpack_from(data)
@@ -384,10 +381,10 @@ def _what_is_odd(data: bytes) -> str:
 
 
 class Outlet:
-    """The one way out for crafted packets: what was looked at is what leaves.
+    """The only sender of crafted packets; it sends exactly the bytes it validated.
 
     `sock`: a raw socket of the protocol ``IPPROTO_RAW``. `targets`: the nodes of the
-    cluster. `own`: addresses that whoever sends holds itself.
+    cluster. `own`: the sender's own addresses.
     """
 
     def __init__(
@@ -396,15 +393,15 @@ class Outlet:
         self._sock, self._targets, self._own = sock, targets, own
 
     def require_all(self, packets: Iterable[bytes]) -> None:
-        """Raise `ForbiddenTarget` if one of some packets may not leave."""
+        """Raise `ForbiddenTarget` if any of the packets is not allowed."""
         for data in packets:
             require_ours(data, self._targets, self._own)
 
     def send(self, data: bytes) -> int:
-        """Send one packet; return its length in bytes.
+        """Validate and send one packet; return its length in bytes.
 
-        Raises `ForbiddenTarget` if it may not leave. Raises `TransportError` if the
-        kernel does not take it, such as one longer than the network's MTU.
+        Raises `ForbiddenTarget` if it is not allowed, and `TransportError` if the
+        kernel rejects it, for example because it exceeds the network's MTU.
         """
         _, there = require_ours(data, self._targets, self._own)
         try:

@@ -1,9 +1,9 @@
-"""Streams: the TCP connections of a capture, and the messages in them.
+"""TCP stream reassembly: the connections of a capture and their messages.
 
-Packets are taken in the order of the file. A `Direction` puts what one end sent in
-order again, a `Cutter` finds the messages in it by the protocol's own framing, and a
-`Connection` is two of each. When the same two ports open another one, that is a
-connection of its own. Source: RFC 9293, section 3.4. Read next: ``messages.py``.
+Packets are processed in file order. A `Direction` reorders the bytes that one endpoint
+sent, a `Cutter` splits them into messages with the protocol's framing, and a
+`Connection` has two of each. A new handshake between the same two ports starts a new
+connection. Source: RFC 9293, section 3.4. Read next: ``messages.py``.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from p2pkit.observe.capture.reading import Reading
 from p2pkit.observe.capture.wires import Wire
 
 NUMBERS = struct.Struct("!4xIIxB")
-"""Of a header of TCP: sequence, what is acknowledged, flags."""
+"""The sequence number, acknowledgment number and flags of a TCP header."""
 
 
 class TcpPacket(NamedTuple):
-    """One segment as it was seen, as far as putting streams together needs it."""
+    """The fields of a captured TCP segment that reassembly needs."""
 
     packet: int
     source: int
@@ -37,7 +37,7 @@ class TcpPacket(NamedTuple):
 
 
 class Said(NamedTuple):
-    """One message of a stream: who said it to whom (see `Endpoints`), and where."""
+    """A message on a stream, with its sender and receiver (see `Endpoints`)."""
 
     source: int
     destination: int
@@ -53,19 +53,19 @@ class Way:
 
     @property
     def unread_bytes(self) -> int:
-        """Bytes that became no message: passed over, or of one that did not end."""
+        """Bytes that were skipped or belong to an incomplete message."""
         if self.cutter is None:
             return self.direction.stream_bytes
         return self.cutter.unread_bytes + self.cutter.waiting_bytes
 
 
 class Connection:
-    """One connection.
+    """One TCP connection.
 
-    `ends`: who sent the first packet that was seen, and the other end; see `Endpoints`.
-    `first`, `last`: its first and last packet. `opened`, `closed`: whether its opening
-    and its end are in the file. `ways`: what each end sent. `messages`: what was said,
-    in order.
+    `ends`: the sender and receiver of its first captured packet; see `Endpoints`.
+    `first`, `last`: its first and last packet. `opened`, `closed`: whether its
+    handshake and its teardown are in the file. `ways`: each endpoint's direction.
+    `messages`: its messages, in order.
     """
 
     def __init__(self, first: TcpPacket, wire: Wire | None) -> None:
@@ -78,12 +78,12 @@ class Connection:
         self._has_data = False
 
     def is_over(self, segment: TcpPacket) -> bool:
-        """Tell whether a segment that opens a stream opens another one."""
+        """Return whether a segment is a SYN that starts a new connection."""
         opens = segment.flags & SYN and not segment.flags & ACK
         return bool(opens and (self.closed or self._has_data))
 
     def take(self, segment: TcpPacket, data: bytes) -> None:
-        """Take the next packet, and what the file has of its payload."""
+        """Process the next segment and its captured payload."""
         self.last = segment.packet
         source, other = segment.source, segment.destination
         way = self.ways[source]
@@ -104,7 +104,7 @@ class Connection:
             self.closed = True
 
     def end(self) -> None:
-        """Hear that the file has no more of it."""
+        """Flush both directions at the end of the file."""
         for end, way in self.ways.items():
             self._hear(end, way.direction.end())
 
@@ -143,7 +143,7 @@ def read_streams(reading: Reading) -> list[Connection]:
 
 
 def _whole(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
-    """Yield the segments that came in a packet each, and what the file has of them."""
+    """Yield the unfragmented segments, each with its captured payload."""
     headers, ends = reading.headers, reading.endpoints
     some = np.flatnonzero(headers.carried == TCP)
     columns = (
@@ -155,7 +155,7 @@ def _whole(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
 
 
 def _joined(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
-    """Yield the segments that came in fragments."""
+    """Yield the segments reassembled from IP fragments."""
     ends = reading.endpoints
     for one in sorted(reading.headers.wholes, key=lambda one: one.last):
         if one.carried == TCP:
@@ -170,45 +170,45 @@ def _joined(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
 # --- one direction -------------------------------------------------------------------
 
 MOST_WAITING = 512
-"""Segments of one direction that wait for one before them; then that one is missing."""
+"""Maximum out-of-order segments buffered per direction; then the gap counts as lost."""
 
 ROUND = 1 << 32
-"""Sequence numbers begin again at 0 here."""
+"""The modulus at which sequence numbers wrap around."""
 
 
 class Delivery(NamedTuple):
     """Bytes of a stream that are new and in order."""
 
-    # The packet by which they and all before them had come: a place in the file
+    # The index of the packet that completed the stream up to these bytes
     packet: int
     data: bytes  # the bytes
-    missing_bytes: int = 0  # bytes of the stream before these that are not in the file
+    missing_bytes: int = 0  # size of the gap in the stream just before these bytes
 
 
 class Direction:
-    """What one end sent.
+    """Reassembles the bytes that one endpoint sent.
 
-    Segments may come late, twice, in parts that overlap, or never. What is new is given
-    on in order; what came again and what is missing is counted.
+    Segments may be reordered, duplicated, overlapping or lost. New bytes are delivered
+    in order; retransmitted and missing bytes are counted.
 
-    `is_whole`: whether the file shows how it began. `again_bytes`: payload that was on
-    the wire before. `missing_bytes`: payload that the other end has and no packet of
-    the file carried. `cut_bytes`: payload that was on the wire, and of which the file
-    kept only the length. `late_segments`: segments that came before one that belongs in
-    front of them. `stream_bytes`: payload that was given on, each byte once.
+    `is_whole`: whether the SYN was captured. `again_bytes`: retransmitted payload.
+    `missing_bytes`: payload that the receiver has but no captured packet carried.
+    `cut_bytes`: payload lost because the capture truncated its packet. `late_segments`:
+    segments that arrived ahead of an earlier one. `stream_bytes`: payload delivered,
+    each byte once.
     """
 
     def __init__(self) -> None:
         self.is_whole = False
         self.again_bytes = self.missing_bytes = self.cut_bytes = 0
         self.stream_bytes = self.late_segments = 0
-        self._reached = 0  # the last packet of the file that was needed so far
-        self._next: int | None = None  # of the byte that comes next, counted from 0
+        self._reached = 0  # the highest packet index delivered so far
+        self._next: int | None = None  # the next expected sequence number, unwrapped
         self._waiting: dict[int, tuple[int, bytes, int]] = {}
-        self._starts: list[int] = []  # of those, as a heap
+        self._starts: list[int] = []  # the keys of `_waiting`, as a heap
 
     def begin(self, sequence: int) -> None:
-        """Hear that the stream begins behind this number."""
+        """Record the initial sequence number from a SYN."""
         if self._next is None:
             self.is_whole = True
             self._next = sequence + 1
@@ -216,9 +216,9 @@ class Direction:
     def take(
         self, packet: int, sequence: int, data: bytes, length: int
     ) -> Iterator[Delivery]:
-        """Take a segment; yield what is in order now.
+        """Process a segment, and yield the bytes that are now in order.
 
-        `length` is how much it carried on the wire; `data` may have been cut short.
+        `length` is its payload length on the wire; `data` may be truncated.
         """
         if self._next is None:
             self._next = sequence
@@ -233,7 +233,7 @@ class Direction:
         yield from self._release()
 
     def acknowledged(self, number: int) -> Iterator[Delivery]:
-        """Hear that the other end has all before `number`; yield what need not wait."""
+        """Process an ACK: skip any gaps below `number`, and yield the freed bytes."""
         if self._next is None:
             return
         reached = self._unrolled(number)
@@ -241,12 +241,12 @@ class Direction:
             yield from self._leap()
 
     def end(self) -> Iterator[Delivery]:
-        """Hear that nothing more comes; yield what still waited."""
+        """Flush the buffered segments at the end of the stream."""
         while self._waiting:
             yield from self._leap()
 
     def _unrolled(self, sequence: int) -> int:
-        """Return a number that does not begin again, near where we are."""
+        """Unwrap a 32-bit sequence number to the value nearest the expected one."""
         assert self._next is not None
         step = (sequence - self._next + ROUND // 2) % ROUND - ROUND // 2
         return self._next + step
@@ -274,12 +274,12 @@ class Direction:
         self._reached = max(self._reached, packet)
         yield Delivery(self._reached, new, gap)
         cut = length - max(old, len(data))
-        if cut > 0:  # the capture cut it short
+        if cut > 0:  # truncated by the capture
             self.cut_bytes += cut
             yield Delivery(self._reached, b"", cut)
 
     def _release(self) -> Iterator[Delivery]:
-        """Yield the segments that need not wait any more."""
+        """Yield the buffered segments that are now in order."""
         while self._waiting:
             start = self._starts[0]
             assert self._next is not None
@@ -290,7 +290,7 @@ class Direction:
             yield from self._give(start, packet, data, length)
 
     def _leap(self) -> Iterator[Delivery]:
-        """Give up what is missing, and go on with what has waited longest."""
+        """Count the next gap as missing, and resume at the first buffered segment."""
         assert self._next is not None
         start = heapq.heappop(self._starts)
         packet, data, length = self._waiting.pop(start)
@@ -300,31 +300,31 @@ class Direction:
         yield from self._release()
 
 
-# --- messages in it ------------------------------------------------------------------
+# --- splitting a direction into messages ---
 
 MOST_SOUGHT_BYTES = 1 << 20
-"""Bytes in which a first whole message is looked for, from one begin on."""
+"""Maximum bytes buffered from one candidate boundary while resynchronizing."""
 
 
 class Cut(NamedTuple):
     """One message of a stream."""
 
-    packet: int  # the packet that its last byte came in
-    data: bytes  # the message, as its codec takes it
-    # Bytes of the stream beyond the message itself, such as a length before it. Below 0
-    # where a message was compressed on the wire.
+    packet: int  # the packet that carried its last byte
+    data: bytes  # the encoded message, without framing
+    # Framing overhead, such as a length prefix. Negative if the message was compressed
+    # on the wire.
     framing_bytes: int
 
 
 class Cutter:
-    """One direction of a stream: what has come of it, and where messages end.
+    """Splits one direction of a stream into messages.
 
     After a gap, or if the capture began midstream, message boundaries are unknown. The
     cutter resynchronizes at the first segment from which all messages decode. A framing
     may help: its ``resume()`` returns the framing to use from midstream, and that one's
     ``landmark`` pattern finds a boundary inside a segment.
 
-    `wire`: the protocol; has a framing. `is_whole`: whether the stream is seen from its
+    `wire`: a format with a framing. `is_whole`: whether the stream is seen from its
     first byte on. `unread_bytes`: bytes skipped while resynchronizing.
     """
 
@@ -339,15 +339,15 @@ class Cutter:
 
     @property
     def waiting_bytes(self) -> int:
-        """Bytes of a message that has not ended."""
+        """The buffered bytes of an incomplete message."""
         return len(self._buffer)
 
     def wrote(self, data: bytes) -> None:
-        """Hear of a message that went the other way: it may say what comes here."""
+        """Observe a message in the other direction; it may change this framing."""
         self._framing.wrap(data)
 
     def take(self, piece: Delivery) -> list[Cut]:
-        """Take the next bytes; return the messages that end in them."""
+        """Add the next bytes; return the messages that they complete."""
         if piece.missing_bytes:
             self._lose()
         if not piece.data:
@@ -366,14 +366,14 @@ class Cutter:
         try:
             found = self._framing.split(self._buffer)
         except (FrameTooLarge, RemoteProtocolError):
-            # What it took before it gave up is lost with it.
+            # The bytes that the framing consumed before it failed are lost.
             self.unread_bytes += before - len(self._buffer)
             self._lose()
             return []
         if not found:
             return []
         extra = before - len(self._buffer) - sum(map(len, found))
-        # Every framing of the kit adds the same to each of several messages.
+        # Every p2pkit framing adds the same overhead to each message.
         each, rest = divmod(extra, len(found))
         return [
             Cut(packet, data, each + (rest if not number else 0))
@@ -387,7 +387,7 @@ class Cutter:
         self._has_place = False
 
     def _seek(self) -> None:
-        """Pass segments over until one may begin a message; it is found if it does."""
+        """Resynchronize: skip segments until one may start a message."""
         while self._sizes:
             begins = self._begins()
             if begins is not False and len(self._buffer) <= MOST_SOUGHT_BYTES:
@@ -400,7 +400,7 @@ class Cutter:
             self._sizes.clear()
 
     def _begins(self) -> bool | None:
-        """Tell whether a message begins where `_buffer` does; None is: perhaps."""
+        """Return whether `_buffer` starts with a message; None if undecided."""
         answer: bool | None = False
         for opening in dict.fromkeys((b"", self.wire.opening)):
             framing = self._begun(opening)

@@ -1,8 +1,8 @@
-"""Stretches: many pieces of one array of bytes, looked at all at once.
+"""Vectorized access to many slices of one byte array.
 
-Each question costs some ten or twenty nanoseconds a piece. What lies beyond the end of
-a piece reads as zero, so whoever asks compares lengths where a zero would do.
-Read next: ``links.py``, ``headers.py``.
+Each operation costs 10 to 20 nanoseconds per slice. Bytes beyond the end of a slice
+read as zero, so callers must check the length wherever zero is a valid value. Read
+next: ``links.py``, ``headers.py``.
 """
 
 from __future__ import annotations
@@ -15,18 +15,18 @@ from numpy.typing import NDArray
 from p2pkit.observe.capture.files import Bytes, Ints, Mask, ints
 
 WORD = 8
-"""Bytes that are read at once; each piece has so many before it, whoever they are of.
+"""Bytes read at once; every slice must have at least this many bytes before it.
 
-A word that ends where the wanted bytes end can be read for every piece: one that begins
-with them could reach beyond the array.
+So a word that ends at the wanted bytes can be read for every slice, whereas one that
+starts at them could run past the end of the array.
 """
 
 
 class Stretches:
-    """Pieces of an array of bytes.
+    """Many slices of one byte array.
 
-    `data`: the bytes. `start`, `length`: where each piece begins, at least `WORD`, and
-    how long it is; all inside `data`.
+    `data`: the bytes. `start`, `length`: each slice's offset, at least `WORD`, and its
+    length; all inside `data`.
 
     Examples
     --------
@@ -40,7 +40,7 @@ class Stretches:
 
     @classmethod
     def of(cls, pieces: Iterable[bytes]) -> Stretches:
-        """Return pieces that lie apart, as stretches of one array."""
+        """Concatenate separate byte strings into slices of one array."""
         kept = list(pieces)
         length = ints([len(one) for one in kept])
         data = np.frombuffer(b"".join((bytes(WORD), *kept)), np.uint8)
@@ -53,7 +53,7 @@ class Stretches:
         return Stretches(self.data, self.start[which], self.length[which])
 
     def behind(self, size: Ints) -> Stretches:
-        """Return what follows so many bytes; nothing where a piece is shorter."""
+        """Drop the first `size` bytes of each slice; shorter slices become empty."""
         size = np.minimum(size, self.length)
         return Stretches(self.data, self.start + size, self.length - size)
 
@@ -62,7 +62,7 @@ class Stretches:
         return self.data[begin : begin + int(self.length[index])].tobytes()
 
     def byte(self, at: int | Ints) -> Bytes:
-        """Return one byte of each piece, counted from its begin."""
+        """Return the byte at offset `at` of each slice."""
         inside = (at >= 0) & (at < self.length)
         if inside.all():
             return self.data.take(self.start + at)
@@ -72,7 +72,7 @@ class Stretches:
         return found
 
     def number(self, at: int | Ints, size: int) -> Ints:
-        """Return a number of `size` bytes, at most 7, in network order."""
+        """Read a big-endian integer of `size` bytes, at most 7, from each slice."""
         inside = (at >= 0) & (at + size <= self.length)
         found = np.zeros(len(self), np.int64)
         where = np.flatnonzero(inside)
@@ -81,7 +81,7 @@ class Stretches:
         return found
 
     def little(self, at: int | Ints, size: int) -> Ints:
-        """Return a number of `size` bytes, at most 7, its last byte counting most."""
+        """Read a little-endian integer of `size` bytes, at most 7, from each slice."""
         inside = (at >= 0) & (at + size <= self.length)
         found = np.zeros(len(self), np.int64)
         where = np.flatnonzero(inside)
@@ -106,7 +106,7 @@ class Stretches:
         return self.has(self.length - len(literal), literal)
 
     def texts(self, at: int | Ints, length: Ints, most: int) -> NDArray[np.bytes_]:
-        """Return a short text of each piece; longer ones are cut at `most` bytes."""
+        """Read a short string from each slice, truncated to `most` bytes."""
         rows = np.zeros((len(self), most), np.uint8)
         for i in range(min(most, int(length.max(initial=0)))):
             rows[:, i] = np.where(i < length, self.byte(at + i), 0)
@@ -114,7 +114,7 @@ class Stretches:
         return texts
 
     def _words(self, ends: Ints) -> NDArray[np.uint64]:
-        """Return the word before each of these places; its last byte counts most."""
+        """Return the little-endian word that ends at each of these offsets."""
         count = len(self.data) - WORD + 1
         every = np.ndarray((count,), "<u8", self.data, strides=(1,))
         words: NDArray[np.uint64] = every[ends - WORD].astype(np.uint64, copy=False)
@@ -122,7 +122,7 @@ class Stretches:
 
 
 def joined(parts: Sequence[Stretches]) -> Stretches:
-    """Return stretches of the same array, one after the other."""
+    """Concatenate several collections of slices of the same array."""
     return Stretches(
         parts[0].data,
         np.concatenate([part.start for part in parts]),

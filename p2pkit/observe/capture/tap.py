@@ -1,9 +1,8 @@
-"""The nodes' own tap: a host process notes what its nodes exchange with the kernel.
+"""The in-process tap: a host process logs its nodes' socket I/O.
 
-Where nobody may capture, this gives the same packets. A note is a few bytes in front
-of the payload, which is all that can be afforded at each datagram; `tapped` makes
-packets of the notes of all hosts when the capture has ended. Read next:
-``tapped.py``.
+This yields the same packets without capture privileges. Each log entry, or note, adds
+only a few bytes to the payload, to keep the cost per datagram low; `tapped` turns the
+notes of all hosts into packets after the capture. Read next: ``tapped.py``.
 """
 
 from __future__ import annotations
@@ -21,43 +20,43 @@ from p2pkit.core import Address
 from p2pkit.net.node import SendTo, Take
 
 FLOW, SENT, CAME, OPENED, ACCEPTED, WROTE, READ, ENDED, BROKEN = range(9)
-"""Kinds of notes: a flow's two ends; a datagram sent or received; a stream opened or
-accepted, its bytes written or read, its end closed or broken off."""
+"""Kinds of notes: a flow's endpoints; a datagram sent or received; a stream opened,
+accepted, written, read, closed or aborted."""
 
 ENDS = struct.Struct("<4sH4sH")
 
 HEAD = struct.Struct("<I")
-"""Length of a batch of notes, which follow as one list in msgpack."""
+"""The length prefix of a batch of notes, which is one msgpack list."""
 
 FLUSH_NOTES = 64
-"""Notes that are written together: so few that they are still in the processor's
-nearest cache, and so many that a call of the system costs each little."""
+"""Notes per write: few enough to stay in the CPU's L1 cache, and enough to amortize the
+system call."""
 
 MAX_INSIDERS = 65_536
-"""Addresses that a node remembers as those of nodes that are tapped themselves."""
+"""Maximum sender addresses that a node caches as belonging to tapped nodes."""
 
 FLUSH_BYTES = 1 << 16
-"""Payload of a note that does not wait for others."""
+"""Payload size from which a note is flushed immediately."""
 
 Note = tuple[int, int, int, bytes]
-"""Time, number of the flow, kind, payload."""
+"""Timestamp, flow number, kind and payload."""
 
 
 class TapReport(msgspec.Struct, frozen=True):
-    """What became of one host's tap."""
+    """The outcome of one host's tap."""
 
-    noted: int  # notes of datagrams, and of pieces of streams, that were kept
-    unsaved: int  # those that could not be kept
-    trouble: str  # why not, as a sentence; empty if all were
+    noted: int  # notes of datagrams and stream data that were saved
+    unsaved: int  # notes that could not be saved
+    trouble: str  # the error that prevented saving; empty if there was none
 
 
 class HostTap:
     """The tap of one host; a `net.node.WireTap`.
 
-    `keep`: takes each batch of notes. `limit_bytes`: how much it is given at most.
-    `inside`: what the addresses begin with of which every datagram is noted by its
-    sender, such as ``127.5.``; empty if there is no such beginning. `ahead_ns`: how far
-    this machine's clock is ahead of the capture's.
+    `keep`: stores each batch of notes. `limit_bytes`: the maximum total size of the
+    batches. `inside`: the address prefix of senders that log their own datagrams, such
+    as ``127.5.``; empty if there is none. `ahead_ns`: how far this machine's clock is
+    ahead of the capture's.
     """
 
     def __init__(
@@ -76,7 +75,7 @@ class HostTap:
         self._trouble = ""
 
     def sending(self, source: Address, sendto: SendTo) -> SendTo:
-        """Return a `sendto` that notes each datagram that the kernel takes."""
+        """Wrap `sendto` so that it logs each datagram that the kernel accepts."""
         flows: dict[Address, int] = {}
         notes, clock, flush, flow = self._notes, time.time_ns, self.flush, self._flow
 
@@ -94,7 +93,7 @@ class HostTap:
         return sent
 
     def arriving(self, target: Address, take: Take) -> Take:
-        """Return a `take` that notes what comes from elsewhere."""
+        """Wrap `take` so that it logs datagrams from untapped senders."""
         inside, note = self._inside, self._note
         insiders: set[Any] = set()
 
@@ -117,7 +116,7 @@ class HostTap:
         self._note(WROTE, source, target, data)
 
     def read(self, source: Address, target: Address, data: bytes) -> None:
-        """Note that bytes of a stream came, if nobody inside wrote them."""
+        """Log bytes read from a stream, unless a tapped node wrote them."""
         if not source[0].startswith(self._inside):
             self._note(READ, source, target, data)
 
@@ -125,12 +124,12 @@ class HostTap:
         self._note(BROKEN if broken else ENDED, source, target, b"")
 
     def close(self) -> TapReport:
-        """Write what is left, and return what became of it all."""
+        """Flush the remaining notes, and return the tap's report."""
         self.flush()
         return TapReport(self._noted, self._unsaved, self._trouble)
 
     def flush(self) -> None:
-        """Write the notes that wait, or count that they cannot be kept."""
+        """Write the buffered notes, or count them as unsaved after an error."""
         notes = len(self._notes) - self._new_flows
         if self._notes and not self._trouble:
             if self._ahead_ns:
@@ -170,7 +169,7 @@ class HostTap:
             self.flush()
 
     def _flow(self, source: Address, target: Address) -> int:
-        """Return the number of a flow; noted when it is met first."""
+        """Return a flow's number, logging its endpoints on first use."""
         ends = source, target
         if ends not in self._flows:
             self._flows[ends] = len(self._flows)
@@ -184,10 +183,10 @@ class HostTap:
 
 
 class TapFile(HostTap):
-    """A tap whose notes go to a file.
+    """A tap that writes its notes to a file.
 
-    Written by the loop itself, in pieces of some hundred notes: they go to memory of
-    the kernel, which costs 20 us a piece, less than to hand them to a thread would.
+    The event loop writes each batch itself: a write to the page cache takes about 20
+    us, less than handing the batch to a thread.
     """
 
     def __init__(

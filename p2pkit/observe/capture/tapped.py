@@ -1,9 +1,9 @@
-"""From the notes of all hosts' taps to one capture, in order of time.
+"""Merge the tap logs of all hosts into one capture, in time order.
 
-Headers say what the kernel's would, as far as a tap can know it: addresses, ports,
-lengths, checksums, and running numbers of streams. Ethernet addresses are zeros, as on
-loopback. Source: RFC 791, RFC 768 and RFC 9293. Read first: ``tap.py``, whose host
-processes stay small without what is needed here.
+Headers are synthesized to match the kernel's, as far as a tap can know them: addresses,
+ports, lengths, checksums and TCP sequence numbers. Ethernet addresses are zeros, as on
+loopback. Source: RFC 791, RFC 768 and RFC 9293. Read first: ``tap.py``, which is
+separate so that host processes need not load this module's dependencies.
 """
 
 from __future__ import annotations
@@ -38,17 +38,17 @@ from p2pkit.observe.capture.tap import (
 
 
 def merge(files: Iterable[Path], path: Path, names: Names) -> tuple[Census, str]:
-    """Append the packets that hosts noted to a capture.
+    """Append the packets that the hosts' taps logged to a capture.
 
-    `files`: what `TapFile`s wrote. `path`: a file that begins with its section and its
-    interface. `names`: who is who.
+    `files`: the output of the `TapFile`s. `path`: a file that already has its section
+    and interface blocks. `names`: node names by address.
 
     Returns
     -------
     census : Census
-        What stands in the file.
+        Counts of the packets in the file.
     trouble : str
-        Why not all of it could be written, as a sentence; empty if it could.
+        The error message if not all packets could be written; otherwise empty.
     """
     flows = Flows(names)
     try:
@@ -70,9 +70,9 @@ def in_order(files: Iterable[Path]) -> Iterator[Tapped]:
     times = np.concatenate([one.times for one in hosts])
     owners = np.repeat(np.arange(len(hosts)), [len(one.times) for one in hosts])
     places = np.concatenate([np.arange(len(one.times)) for one in hosts])
-    # Stable, so that what one host noted within a tick of the clock keeps its order.
+    # A stable sort keeps the order of one host's notes with equal timestamps.
     order = np.argsort(times, kind="stable")
-    order = order[times[order] > 0]  # the others tell the ends of flows
+    order = order[times[order] > 0]  # notes with time 0 only define flows
     for owner, place in zip(
         owners[order].tolist(), places[order].tolist(), strict=True
     ):
@@ -80,7 +80,7 @@ def in_order(files: Iterable[Path]) -> Iterator[Tapped]:
 
 
 class _Packing:
-    """Makes frames of notes; a note that both ends made is taken once."""
+    """Builds frames from notes, skipping duplicates logged by the other endpoint."""
 
     def __init__(self, names: Names) -> None:
         self._nodes, self._names = names.nodes, StreamNames(names)
@@ -113,7 +113,7 @@ class _Packing:
         elif one.kind == WROTE or (one.kind == READ and not is_inside):
             for each in pieces(one.source, one.target, one.data):
                 yield each, found
-            if one.target in found.ended:  # its system refuses what comes too late
+            if one.target in found.ended:  # a closed socket answers data with RST
                 yield Segment(one.target, one.source, RST), found
 
     def _ending(self, one: Tapped, stream: Stream) -> Iterator[Segment]:
@@ -130,7 +130,7 @@ class _Packing:
 
 
 class Tapped(NamedTuple):
-    """One note: what, when, between whom, and the payload."""
+    """One decoded note: its kind, timestamp, endpoints and payload."""
 
     kind: int
     at_ns: int
@@ -140,10 +140,10 @@ class Tapped(NamedTuple):
 
 
 class Notes:
-    """The notes of one host, in order of writing.
+    """The notes of one host, in the order written.
 
-    `data`: its file, which may be cut at any place. `times`: when each was made, in ns
-    since 1970; 0 for the ends of a flow.
+    `data`: its file's content, possibly truncated. `times`: each note's timestamp in ns
+    since 1970; 0 for a flow definition.
     """
 
     def __init__(self, data: bytes) -> None:
@@ -165,7 +165,7 @@ def _batches(data: bytes) -> Iterator[list[Note]]:
         (length,) = HEAD.unpack_from(data, at)
         at += HEAD.size
         if at + length > len(data):
-            return  # it was cut while this batch was written
+            return  # the file was truncated within this batch
         yield decode(view[at : at + length])
         at += length
 
@@ -176,11 +176,11 @@ def _ends(body: bytes) -> tuple[Address, Address]:
     return source, (socket.inet_ntoa(other_host), other_port)
 
 
-# --- headers around what was noted ----------------------------------------------------
+# --- synthesized headers ---
 
 SEGMENT_BYTES = 1448
-"""Payload of a segment: what is left of an Ethernet's 1,500 bytes behind IP and TCP
-with its timestamps."""
+"""Maximum segment payload: a 1,500-byte MTU minus IP and TCP headers with
+timestamps."""
 
 WINDOW = 65_535
 TTL = 64
@@ -196,7 +196,7 @@ _DO_NOT_FRAGMENT = 0x4000
 def checksum(data: bytes) -> int:
     """Return the Internet checksum, RFC 1071.
 
-    The ones' complement sum of words of 16 bits is the remainder by 65,535.
+    The ones' complement sum of 16-bit words equals the remainder modulo 65,535.
 
     Examples
     --------
@@ -209,7 +209,7 @@ def checksum(data: bytes) -> int:
 
 
 def datagram(source: Address, target: Address, data: bytes, number: int) -> bytes:
-    """Return the frame of a UDP datagram; `number` is that of its IP packet."""
+    """Return the frame of a UDP datagram; `number` is its IP identification."""
     ends = socket.inet_aton(source[0]), socket.inet_aton(target[0])
     length = len(data) + _UDP.size
     ports = source[1], target[1], length
@@ -219,7 +219,7 @@ def datagram(source: Address, target: Address, data: bytes, number: int) -> byte
 
 
 class Segment(NamedTuple):
-    """A TCP segment to be: who sends it, its flags and its payload."""
+    """A TCP segment before numbering: its endpoints, flags and payload."""
 
     source: Address
     target: Address
@@ -228,9 +228,9 @@ class Segment(NamedTuple):
 
 
 class Stream:
-    """One TCP connection, of which segments are made with running numbers.
+    """One TCP connection, which assigns sequence numbers to its segments.
 
-    `is_begun`: whether it was there before the tap, so that no opening is seen.
+    `is_begun`: whether it was opened before the tap, so that it has no handshake.
     """
 
     def __init__(self, *, is_begun: bool) -> None:
@@ -239,7 +239,7 @@ class Stream:
         self.ended: set[Address] = set()
 
     def segment(self, one: Segment, number: int) -> bytes:
-        """Return the frame of a segment, and count what it carries."""
+        """Return the frame of a segment, and advance the sequence number."""
         ends = socket.inet_aton(one.source[0]), socket.inet_aton(one.target[0])
         sequence = self._next.get(one.source, self._first)
         acked = self._next.get(one.target, self._first) if one.flags & ACK else 0
@@ -254,7 +254,7 @@ class Stream:
 
 
 def opening(source: Address, target: Address) -> tuple[Segment, ...]:
-    """Return the three segments by which a stream is opened."""
+    """Return the segments of the three-way handshake."""
     return (
         Segment(source, target, SYN),
         Segment(target, source, SYN | ACK),
@@ -263,7 +263,7 @@ def opening(source: Address, target: Address) -> tuple[Segment, ...]:
 
 
 def pieces(source: Address, target: Address, data: bytes) -> Iterator[Segment]:
-    """Yield the segments that carry what was written at once."""
+    """Yield the segments that carry the data of one write."""
     for start in range(0, len(data), SEGMENT_BYTES):
         piece = data[start : start + SEGMENT_BYTES]
         last = start + SEGMENT_BYTES >= len(data)

@@ -1,6 +1,6 @@
 """Wire formats: how to recognize each protocol's messages in captured bytes.
 
-``wire`` defines a wire and finds that of a protocol. Each other module classifies the
+``wire`` defines `Wire` and finds a protocol's format. Each other module classifies the
 messages of one wire format in bulk; ``types`` does so for the kit's msgpack format.
 """
 

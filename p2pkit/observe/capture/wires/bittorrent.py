@@ -46,7 +46,7 @@ def tracker(payload: Stretches) -> Types:
 
 
 def asks_a_tracker(payload: Stretches) -> Mask:
-    """Tell which datagrams open a connection to a tracker: all others follow these."""
+    """Return a mask of the UDP tracker connect requests, which start every exchange."""
     return np.asarray(payload.starts_with(FIRST) & (payload.length == CONNECT_BYTES))
 
 

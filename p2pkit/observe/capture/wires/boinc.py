@@ -10,7 +10,7 @@ from p2pkit.protocols.http import HttpFraming
 
 
 def types(payload: Stretches) -> Types:
-    """Return the type of each message of a protocol whose wire is plain HTTP."""
+    """Classify each plain HTTP message as a request or a response."""
     found = Types.unknown(len(payload), ["Request", "Response"])
     asks = payload.starts_with(b"GET /") | payload.starts_with(b"POST /")
     found.codes[asks] = found.code("Request")

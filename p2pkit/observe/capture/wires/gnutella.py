@@ -1,4 +1,4 @@
-"""Gnutella at a glance: the 17th byte of a message is its type; the rest is text.
+"""Classifies Gnutella's binary messages by their 17th byte, and text by its prefix.
 
 Source: RFC-Gnutella 0.6. Types are those of `protocols.gnutella`.
 """
@@ -17,7 +17,7 @@ KINDS = {
     0x40: "Push", 0x80: "Query", 0x81: "QueryHit",
 }  # fmt: skip
 ROUTES, ROUTE_NAMES = 0x30, ("RouteReset", "RoutePatch")
-"""A table of keywords: the first byte behind the header says which part of it."""
+"""Query routing messages: the first byte after the header selects reset or patch."""
 
 GREETING, HTTP, OTHER = "Greeting", "Http", "Other"
 HTTP_BEGINS = (b"GET ", b"HEAD ", b"HTTP/", b"GIV ")
@@ -25,7 +25,7 @@ HEADER_BYTES = 23
 
 
 def looks_like(payload: Stretches) -> Mask:
-    """Tell which datagrams may be messages: their headers say how long they are."""
+    """Return a mask of the datagrams whose length matches their Gnutella header."""
     length = payload.little(HEADER_BYTES - 4, 4)
     has_header = payload.length >= HEADER_BYTES
     return np.asarray(has_header & (length == payload.length - HEADER_BYTES))

@@ -1,8 +1,9 @@
-"""KRPC at a glance: the type of a message, and which question a reply answers.
+"""Classifies KRPC messages and matches responses to queries, without decoding.
 
-Keys of a bencoded dictionary are sorted, so the kind stands at the very end of every
-message (``1:y1:qe``), the transaction id before it, and a query's method before that.
-Nothing else is looked at: whoever wants to know whether the fields are right decodes.
+Keys of a bencoded dictionary are sorted, so every message ends with its kind
+(``1:y1:qe``), preceded by the transaction id and, in a query, by the method. Nothing
+else is examined: validating the fields requires a full decode.
+
 Source: BEP 5. Types are those of `protocols.kademlia.messages`.
 """
 
@@ -32,13 +33,13 @@ TID_BYTES = (4, 2, 1, 3, *range(5, 33))
 """Lengths of transaction ids, the usual ones first."""
 
 MOST_TID_BYTES = 20
-"""Bytes of a transaction id that tell questions apart here."""
+"""Maximum bytes of a transaction id used to match responses to queries."""
 
 READ_ONLY = b"2:roi1e"
 
 
 def looks_like(payload: Stretches) -> Mask:
-    """Tell which pieces may be KRPC."""
+    """Return a mask of the payloads that may be KRPC."""
     kind = payload.byte(payload.length - 2)
     is_kind = (kind == ord("q")) | (kind == ord("r")) | (kind == ord("e"))
     found: Mask = payload.starts_with(b"d") & is_kind
@@ -49,7 +50,7 @@ def looks_like(payload: Stretches) -> Mask:
 
 
 def types(payload: Stretches) -> Types:
-    """Return the type of each message; that of a query without a known method is not.
+    """Return the type of each message; unknown for a query with an unknown method.
 
     Examples
     --------
@@ -80,9 +81,9 @@ def _methods(queries: Stretches, end: Ints) -> Ints:
 
 
 def _tids(payload: Stretches) -> tuple[Ints, Ints]:
-    """Return where the key of each transaction id begins, and the id's length.
+    """Return the offset of each transaction id's key, and the id's length.
 
-    -1 where there is none. A version may stand behind it: ``1:v4:LT01``.
+    The offset is -1 if there is none. A version may follow the id: ``1:v4:LT01``.
     """
     end = payload.length - 7
     end = np.where(payload.has(end - 9, b"1:v4:"), end - 9, end)
@@ -100,10 +101,10 @@ def _tids(payload: Stretches) -> tuple[Ints, Ints]:
 
 
 def keys(payload: Stretches, source: Ints, destination: Ints) -> NDArray[np.uint64]:
-    """Return a number for each message that a question and its answer share.
+    """Return a key for each message that a query and its response share.
 
-    It is made of the transaction id and the two endpoints, which an answer has the
-    other way round: `source` is who asked. 0 where there is no transaction id.
+    It hashes the transaction id and both endpoints; `source` must be the querying node,
+    also for a response. The key is 0 if there is no transaction id.
     """
     key = source.astype(np.uint64) << np.uint64(32)
     key ^= destination.astype(np.uint64)
@@ -114,9 +115,9 @@ def keys(payload: Stretches, source: Ints, destination: Ints) -> NDArray[np.uint
 
 
 def questions(key: NDArray[np.uint64], is_answer: Mask) -> Ints:
-    """Return which message each reply and error answers; -1 for none, and for queries.
+    """Return the index of the query that each response or error answers, or -1.
 
-    That is the last query before it with the same key. Messages stand in order of time.
+    That is the latest earlier query with the same key. Messages must be in time order.
     """
     order = np.argsort(key, kind="stable")
     places = np.arange(len(order))
@@ -131,7 +132,7 @@ def questions(key: NDArray[np.uint64], is_answer: Mask) -> Ints:
 def _mix_tids(payload: Stretches, key: NDArray[np.uint64]) -> Mask:
     """Mix the transaction ids into the keys, and return which have one.
 
-    Equal keys stay equal; different ones hardly ever become so.
+    Equal keys stay equal; different ones rarely collide.
     """
     begin, length = _tids(payload)
     tids = payload.texts(begin + 5 + (length > 9), length, MOST_TID_BYTES)

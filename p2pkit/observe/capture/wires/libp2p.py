@@ -10,7 +10,7 @@ from p2pkit.observe.capture.wires.wire import Wire
 
 
 def types(payload: Stretches) -> Types:
-    """Return which messages are Noise; the few lines before are left to the codec."""
+    """Classify Noise frames; the preceding negotiation is left to the codec."""
     found = Types.unknown(len(payload))
     length = payload.byte(0).astype(np.int64) << 8 | payload.byte(1)
     found.codes[payload.length == 2 + length] = found.code("Noise")

@@ -16,10 +16,10 @@ MEMBERLIST = (
     "Ping", "IndirectPing", "Ack", "Suspect", "Alive", "Dead", "PushPull", "Compound",
     "User", "compressed", "encrypted", "Nack", "checksum", "Failure",
 )  # fmt: skip
-"""By first byte; those in small letters are envelopes, and no types."""
+"""Names by first byte; the lowercase ones are envelopes, not message types."""
 
 MEMBERLIST_BEGINS = bytes((*range(len(MEMBERLIST)), 244))
-"""First bytes of all messages; the last one stands before the name of a cluster."""
+"""All valid first bytes; the last one introduces a cluster label."""
 
 CHECKSUM, CHECKSUM_BYTES = 12, 5
 ENVELOPES = (9, 10, 12)

@@ -11,7 +11,7 @@ from p2pkit.protocols.traversal.stun import COOKIE, METHODS
 
 
 def types(payload: Stretches) -> Types:
-    """Return the method of each message; what has no cookie is left to the codec.
+    """Return the method of each message; the codec handles those with no cookie.
 
     Examples
     --------
@@ -20,7 +20,7 @@ def types(payload: Stretches) -> Types:
     """
     found = Types.unknown(len(payload))
     is_stun = (payload.byte(0) < 2) & payload.has(np.full(len(payload), 4), COOKIE)
-    numbers = payload.byte(1) & 0xEF  # without the bit of its class
+    numbers = payload.byte(1) & 0xEF  # mask out the class bit
     for number, method in METHODS.items():
         found.codes[is_stun & (numbers == number)] = found.code(method.__name__)
     return found

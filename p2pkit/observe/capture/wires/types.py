@@ -1,4 +1,4 @@
-"""Types: a name for each of many messages, as numbers into a short list."""
+"""The type names of many messages, stored as indices into a short list."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from p2pkit.observe.capture.files import Ints, Mask
 from p2pkit.observe.capture.stretches import Stretches
 
 UNKNOWN = -1
-"""Of `Types.codes`: these bytes say nothing that a glance understands."""
+"""The value in `Types.codes` for a message that could not be classified."""
 
 
 @dataclass(frozen=True)
 class Types:
-    """Types of messages: `codes` are places in `names`, or `UNKNOWN`."""
+    """Message types: `codes` are indices into `names`, or `UNKNOWN`."""
 
     codes: Ints
     names: list[str]
 
     @classmethod
     def unknown(cls, count: int, names: Iterable[str] = ()) -> Types:
-        """Return as many types, none of which is known yet."""
+        """Return `count` types, all of them `UNKNOWN`."""
         return cls(np.full(count, UNKNOWN, np.int64), list(names))
 
     def __getitem__(self, some: Ints) -> Types:
@@ -31,11 +31,11 @@ class Types:
 
     @property
     def is_unknown(self) -> Mask:
-        """Which have no name."""
+        """A mask of the messages whose type is unknown."""
         return np.asarray(self.codes == UNKNOWN)
 
     def code(self, name: str) -> int:
-        """Return the number of a name; a new one is added."""
+        """Return the index of a name, adding the name if it is new."""
         if name not in self.names:
             self.names.append(name)
         return self.names.index(name)
@@ -46,12 +46,12 @@ class Types:
         return self.names[code] if code != UNKNOWN else ""
 
     def put(self, where: Mask | Ints | slice, other: Types) -> None:
-        """Take over what is known of some of the messages."""
+        """Copy the types in `other` to the selected messages."""
         own = np.asarray([*(self.code(name) for name in other.names), UNKNOWN])
         self.codes[where] = own[other.codes]
 
 
-# The kit's own messages at a glance: msgpack maps that begin with the class's name.
+# Classifying p2pkit's own messages: msgpack maps that begin with the class name.
 #
 # ``81 a4 "type" aa "IndirectOf"``: a map, the key ``type``, the name. See
 # `core.MsgpackCodec`.
@@ -59,16 +59,16 @@ class Types:
 KEY = b"\xa4type"
 
 BEGINS = bytes((*range(0x80, 0x90), 0xDE, 0xDF))
-"""First bytes of maps."""
+"""The possible first bytes of a msgpack map."""
 
 SHORT_TEXT, TEXT_8 = 0xA0, 0xD9
 
 MOST_NAME_BYTES = 64
-"""Longer names of classes are cut."""
+"""Maximum length of a class name; longer ones are truncated."""
 
 
 def looks_like(payload: Stretches) -> Mask:
-    """Tell which pieces may be such messages."""
+    """Return a mask of the payloads that may be p2pkit messages."""
     at, _, length = _names(payload)
     return np.asarray((length > 0) & (at + length <= payload.length))
 
