@@ -162,7 +162,7 @@ def _first(tree: Tree) -> int:
 
 
 def _with_roots(files: list[File], rooted: list[File]) -> tuple[File, ...]:
-    """Return files with the roots that version 2 has for them, if it lists the same."""
+    """Add the version 2 roots to `files`, if both versions list the same files."""
     roots = iter(rooted)
     found = [
         one if one.is_padding else replace(one, root=next(roots, one).root)

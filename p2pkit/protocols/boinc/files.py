@@ -30,7 +30,7 @@ TRANSIENT = "upload out of order", "upload damaged"
 
 
 class Files:
-    """A file has the name of its batch (program), unit (input) or task (output)."""
+    """The file server for programs (by batch), inputs (unit) and outputs (task)."""
 
     def __init__(self, db: Database, config: BoincConfig, secret: bytes) -> None:
         self.db, self.config, self.secret = db, config, secret
