@@ -23,7 +23,7 @@ from p2pkit.protocols.kademlia.table import RoutingTable
 
 
 def make_table(own: int, config: KademliaConfig) -> RoutingTable:
-    """Return the table that the settings ask for."""
+    """Return a plain or hardened routing table, depending on the settings."""
     k, max_misses = config.k, config.max_misses
     if config.max_per_net:
         return HardenedTable(own, k, max_misses, config.max_per_net)
@@ -33,9 +33,9 @@ def make_table(own: int, config: KademliaConfig) -> RoutingTable:
 def make_lookup(
     target: int, own: Contact, config: KademliaConfig, alpha: int | None = None
 ) -> Lookup:
-    """Return the lookup that the settings ask for.
+    """Return a single-path or disjoint-path lookup, depending on the settings.
 
-    `alpha`: requests in flight of a walk that only refreshes: one path will do for it.
+    `alpha` sets the concurrency of a bucket refresh, which needs only one path.
     """
     k, d = config.k, config.paths
     if alpha is not None or d == 1:
@@ -48,7 +48,7 @@ def make_lookup(
 def make_path(
     target: int, own: Contact, k: int, alpha: int, config: KademliaConfig
 ) -> Lookup:
-    """Return the lookup, along one path, that the settings ask for."""
+    """Return a single-path lookup, with a subnet limit if one is configured."""
     if not config.max_per_net:
         return Lookup(target, own, k, alpha)
     lookup = HardenedLookup(target, own, k, alpha)
@@ -56,18 +56,17 @@ def make_path(
     return lookup
 
 
-# Few places for one network: a table keeps at most `max_per_net` contacts of one /24,
-# and so do the k nearest of a lookup. Whoever came first stays, as in a bucket; a
-# machine with a whole /24 and a thousand ids takes one place of k instead of all.
-# Source: libtorrent's ``restrict_routing_ips`` and ``restrict_search_ips``; aMule takes
-# 2 of a /24 in a bin, 10 in all.
+# Subnet limits: the routing table, and a lookup's k closest, hold at most `max_per_net`
+# contacts per /24, and the earliest stay. So a thousand ids in one /24 get one of k
+# slots, not all. Source: libtorrent's ``restrict_routing_ips`` and
+# ``restrict_search_ips``; aMule allows 2 per /24 in a bin, 10 in total.
 
-SPARES = 2  # candidates of one /24 kept beside those that count, if these fail
+SPARES = 2  # extra candidates kept per /24, in case the others fail
 
 
 @lru_cache(maxsize=1 << 14)
 def net_of(host: str) -> bytes:
-    """Return what names the network of a host: 3 bytes of IPv4, 8 of IPv6.
+    """Return a host's subnet prefix: 3 bytes for IPv4 (/24), 8 for IPv6 (/64).
 
     Examples
     --------
@@ -79,18 +78,18 @@ def net_of(host: str) -> bytes:
 
 
 class HardenedTable(RoutingTable):
-    """A table with at most `max_per_net` contacts of one /24, waiting ones too."""
+    """A routing table with at most `max_per_net` contacts and replacements per /24."""
 
     def __init__(self, own: int, k: int, max_misses: int, max_per_net: int) -> None:
         super().__init__(own, k, max_misses)
         self.max_per_net = max_per_net
 
     def would_take(self, contact: Contact) -> bool:
-        """Tell whether a peer would come in: its bucket, and its net, have room."""
+        """Return whether both the peer's bucket and its subnet have a free slot."""
         return super().would_take(contact) and self._net_has_room(contact)
 
     def heard(self, contact: Contact, now: float) -> Place:
-        """Take note that a peer answered; refuse one too many of its net."""
+        """Record a response; refuse a new peer whose subnet is at the limit."""
         bucket = self.bucket(contact.id)
         known = contact.id in bucket.entries or contact.id in bucket.replacements
         if not known and not self._net_has_room(contact):
@@ -107,7 +106,7 @@ class HardenedTable(RoutingTable):
 
 
 class HardenedLookup(Lookup):
-    """A walk that asks at most `max_per_net` of one /24 for each place in the end."""
+    """A lookup whose k closest candidates include at most `max_per_net` per /24."""
 
     max_per_net = 1
 
@@ -130,7 +129,7 @@ class HardenedLookup(Lookup):
 
 
 def thinned(candidates: Iterable[Candidate], max_per_net: int) -> list[Candidate]:
-    """Return candidates in their order, but those too many of their net; 0 is all."""
+    """Keep the first `max_per_net` candidates of each subnet; 0 keeps all."""
     taken: Counter[bytes] = Counter()
     kept = []
     for candidate in candidates:
@@ -141,22 +140,20 @@ def thinned(candidates: Iterable[Candidate], max_per_net: int) -> list[Candidate
     return kept
 
 
-# Disjoint paths: a walk believes whom it asks, so one liar on the way may lead it
-# astray; but liars on one path tell nothing to another. With a share m of bad nodes and
-# h hops a path is good with odds (1 - m) ** h, and one of d paths with odds
-# 1 - (1 - (1 - m) ** h) ** d. The first candidates are dealt out to the paths, what a
-# peer names is a candidate on its own path alone, and no peer is asked on two. A path
-# ends when the k nearest that it knows have answered, to itself or to another path: so
-# d paths that agree ask few more than one.
-# Source: I. Baumgart and S. Mies, "S/Kademlia", ICPADS 2007, section 4.3; there each
-# path goes on until it has k of its own.
+# Disjoint paths: one malicious node can mislead a path, but not the other paths. With a
+# fraction m of malicious nodes and h hops, a path succeeds with probability (1 - m) **
+# h, and one of d paths with 1 - (1 - (1 - m) ** h) ** d. The initial candidates are
+# split among the paths, returned contacts stay on their path, and no peer is queried
+# twice. A path ends when its k closest have responded on any path, so d paths that
+# agree cost little more than one. Source: I. Baumgart and S. Mies, "S/Kademlia", ICPADS
+# 2007, section 4.3, where each path needs k responses of its own.
 
 
 class DisjointLookup(Lookup):
-    """A walk of d paths; from outside, one `Lookup`.
+    """A lookup over d disjoint paths, with the interface of `Lookup`.
 
-    `paths`: one lookup for each path, to the same target. The result has at most
-    `max_per_net` contacts of one /24, each path its own.
+    `paths` holds one lookup per path, all for the same target. The result, like each
+    path, has at most `max_per_net` contacts per /24.
     """
 
     def __init__(
@@ -164,11 +161,11 @@ class DisjointLookup(Lookup):
     ) -> None:
         super().__init__(target, own, config.k, config.alpha)
         self.paths, self.max_per_net = paths, config.max_per_net
-        self.owners: dict[int, Lookup] = {}  # which path asked a peer, by distance
+        self.owners: dict[int, Lookup] = {}  # querying path, by peer distance
         self.dealt = 0
 
     def add(self, contacts: Iterable[Contact], hop: int = 1) -> None:
-        """Deal candidates out to the paths, each to one."""
+        """Distribute new candidates round-robin, each to one path."""
         for contact in contacts:
             gap = contact.id ^ self.target
             known = gap in self.owners or any(gap in one.order for one in self.paths)
@@ -177,7 +174,7 @@ class DisjointLookup(Lookup):
                 self.dealt += 1
 
     def step(self, now: float) -> list[Candidate]:
-        """Return whom to ask now, on any path; `done` when all paths have ended."""
+        """Return the peers to query now on all paths; `done` once all have ended."""
         ask: list[Candidate] = []
         for path in self.paths:
             self._note_others(path)
@@ -189,22 +186,22 @@ class DisjointLookup(Lookup):
         return ask
 
     def on_reply(self, peer: Candidate, named: Sequence[Contact], now: float) -> None:
-        """Hear an answer: what it names is a candidate on its own path alone."""
+        """Record a response; its contacts become candidates on its path only."""
         self._path_of(peer).on_reply(peer, named, now)
 
     def on_slow(self, peer: Candidate) -> None:
-        """Hear that a peer is late."""
+        """Record that a peer is slow."""
         self._path_of(peer).on_slow(peer)
 
     def on_failure(self, peer: Candidate, now: float) -> None:
-        """Hear that a peer did not answer in time, or refused."""
+        """Record that a peer timed out or refused."""
         self._path_of(peer).on_failure(peer, now)
 
     def closest(self) -> list[Candidate]:
-        """Return the k nearest that answered, nearest first.
+        """Return the k closest candidates that responded, closest first.
 
-        Each path names k / d of them, and only the rest are the nearest of all: or
-        liars on one path, who may be as near as they like, would have all places.
+        Each path contributes k / d, and only the rest are chosen by distance. Otherwise
+        attackers on one path, who can choose close ids, would take every slot.
         """
         ends = [path.closest() for path in self.paths]
         share = self.k // len(ends)
@@ -215,7 +212,7 @@ class DisjointLookup(Lookup):
         return sorted(near, key=self._gap)
 
     def _note_others(self, path: Lookup) -> None:
-        """Note on a path what became of its candidates that another one has asked."""
+        """Copy to a path the state of its candidates that other paths queried."""
         for gap, owner in self.owners.items():
             if owner is not path and gap in path.candidates:
                 path.candidates[gap].state = owner.candidates[gap].state
@@ -227,14 +224,13 @@ class DisjointLookup(Lookup):
         return peer.contact.id ^ self.target
 
     def _nearest(self, peers: Iterable[Candidate]) -> dict[int, Candidate]:
-        """Return peers by their distance, nearest first, each once."""
+        """Return the distinct peers keyed by distance, closest first."""
         return dict(sorted({self._gap(one): one for one in peers}.items()))
 
 
-# Ids made of addresses: the first 21 bits must come from a hash of the node's address,
-# so one address has few places to be. Addresses of local networks are exempt.
-# Source: BEP 42. Its prose speaks of eight bytes under the hash; the published ids fit
-# only the CRC32C of the *four* masked bytes, so that is what counts.
+# Address-derived ids: the first 21 bits must come from a hash of the IP address, so an
+# address has few possible positions. Local addresses are exempt. Source: BEP 42. Its
+# text says eight bytes are hashed, but its test vectors match the CRC32C of *four*.
 
 _MASK4 = bytes.fromhex("030f3fff")
 _MASK6 = bytes.fromhex("0103070f1f3f7fff")
@@ -242,10 +238,9 @@ _FIRST_BITS = 21
 
 
 def fits(node_id: int, host: str, *, exempt: bool = True) -> bool:
-    """Tell whether a node at `host` may have this id.
+    """Return whether an id is valid under BEP 42 for the IP address `host`.
 
-    `node_id`: the id. `host`: a numeric IPv4 or IPv6 address. `exempt`: whether local
-    hosts may have any id, as the standard has it.
+    With `exempt`, local addresses may use any id, as the standard specifies.
     """
     if exempt and is_local(host):
         return True
@@ -254,7 +249,7 @@ def fits(node_id: int, host: str, *, exempt: bool = True) -> bool:
 
 
 def make_id(host: str, rng: Rng) -> int:
-    """Return a random id that fits `host`."""
+    """Return a random id that is valid for `host` under BEP 42."""
     node_id = rng.getrandbits(160)
     free_bits = 160 - _FIRST_BITS
     first = id_prefix(host, node_id & 0xFF) >> (32 - _FIRST_BITS)
@@ -262,10 +257,9 @@ def make_id(host: str, rng: Rng) -> int:
 
 
 def id_prefix(host: str, r: int) -> int:
-    """Return the 32 bits of which an id at `host` must repeat the first 21.
+    """Return the 32-bit hash whose first 21 bits an id at `host` must start with.
 
-    `host`: a numeric IPv4 or IPv6 address. `r`: the last byte of the id, of which 3
-    bits enter the hash.
+    `host` is an IP address; `r` is the id's last byte, of which 3 bits are hashed.
     """
     return _prefix(host, r & 7)
 
@@ -314,15 +308,15 @@ EXEMPT = tuple(
         "fec0::/10",
     )
 )  # fmt: skip
-"""Networks where any id will do: BEP 42's, and those that libtorrent 2.1 adds.
+"""Networks exempt from the id check: BEP 42's, and those libtorrent 2.1 adds.
 
-Python's `is_private` has others, such as those of documentation and benchmarks, from
-where libtorrent refuses an id that does not fit.
+Python's `is_private` also covers the documentation and benchmarking ranges, for which
+libtorrent does enforce the check.
 """
 
 
 @lru_cache(maxsize=1 << 14)
 def is_local(host: str) -> bool:
-    """Tell whether a host is exempt."""
+    """Return whether a host is in a network that is exempt from BEP 42."""
     address = ip_address(host)
     return any(address in one for one in EXEMPT)

@@ -4,8 +4,8 @@ A query has ``y`` = ``q``, its method in ``q`` and its arguments in ``a``; a rep
 ``y`` = ``r`` and its values in ``r``; an error ``y`` = ``e``, a code and a text.
 
 All incoming data is validated here, once: lengths, ranges and types; unknown fields are
-ignored. A query that breaks a rule becomes `Unanswerable`, because its sender should
-get an error; whatever else is malformed raises `RemoteProtocolError`, whose few reasons
+ignored. An invalid query becomes `Unanswerable`, because its sender should
+get an error; other malformed data raises `RemoteProtocolError`, whose few reasons
 drivers count.
 Source: BEP 5 "KRPC Protocol" and "Contact Encoding", and the BEPs named in
 ``messages.py``.
@@ -31,19 +31,16 @@ from p2pkit.protocols.kademlia import messages as m
 from p2pkit.protocols.kademlia.messages import MAX_SALT_BYTES, MAX_VALUE_BYTES, Item
 
 MAX_BYTES = 4096
-"""Longest datagram read: twice what is valid, so too long a value gets an error."""
+"""Maximum datagram size: twice a valid one, so an oversized value gets an error."""
 
 MAX_TID_BYTES = 32
-"""Longest transaction id repeated; most implementations use 2 or 4 bytes."""
+"""Maximum transaction id length; most implementations use 2 or 4 bytes."""
 
 Fields = dict[bytes, Any]
 
 
 def write(message: Message) -> bytes:
-    """Return the datagram of a message.
-
-    Raises `LocalProtocolError` if it is no message of the DHT.
-    """
+    """Encode a message; raises `LocalProtocolError` if it is not a DHT message."""
     if type(message) in _WRITERS:
         return _write_query(message)
     if isinstance(message, m.Reply):
@@ -56,10 +53,9 @@ def write(message: Message) -> bytes:
 
 
 def read(data: bytes) -> Message:
-    """Return the message in a datagram.
+    """Decode a datagram.
 
-    Raises `RemoteProtocolError` if the datagram is too long, not bencoded, or no KRPC
-    message.
+    Raises `RemoteProtocolError` if it is too long, not bencoded, or not KRPC.
     """
     if len(data) > MAX_BYTES:
         raise Refused("datagram too long")
@@ -79,7 +75,7 @@ def read(data: bytes) -> Message:
 
 
 class KrpcCodec:
-    """Messages to datagrams and back."""
+    """The codec between DHT messages and KRPC datagrams."""
 
     max_bytes = MAX_BYTES
     encode = staticmethod(write)
@@ -87,14 +83,14 @@ class KrpcCodec:
 
 
 class Refused(RemoteProtocolError):
-    """A field breaks a rule; `code` is the error its sender gets."""
+    """An invalid field; `code` is the KRPC error code for its sender."""
 
     def __init__(self, reason: str, code: int = m.PROTOCOL) -> None:
         super().__init__(reason)
         self.code = code
 
 
-# Queries: how the arguments of each are written, and how they are read.
+# Queries: encoding and decoding the arguments of each.
 
 
 def _write_query(message: Any) -> bytes:
@@ -213,7 +209,7 @@ _READERS: dict[bytes, Callable[[bytes, int, Fields, bool], Message]] = {
 }
 
 
-# Answers.
+# Responses and errors.
 
 
 def _write_reply(reply: m.Reply) -> bytes:
@@ -260,7 +256,7 @@ def _read_error(tid: bytes, error: Any) -> Message:
     match error:
         case [int(code), bytes(text), *_]:
             return m.Error(tid, code, text[:200].decode(errors="replace"))
-    # However it is written, it is a refusal: whoever waits need not ask again.
+    # Even a malformed error is a refusal, so the request need not be resent.
     return m.Error(tid, m.GENERIC, "error without code and text")
 
 
@@ -289,7 +285,7 @@ def _read_bytes(fields: Fields, key: bytes, default: bytes | None = None) -> byt
 
 
 def _read_number(fields: Fields, key: bytes, default: int | None = None) -> int:
-    """Return the number under `key`, which must fit 64 bits with sign."""
+    """Return the integer under `key`, which must fit in a signed 64-bit value."""
     number = fields.get(key, default)
     if type(number) is not int or not -(1 << 63) <= number < 1 << 63:
         raise Refused("a field is missing or no number")
@@ -305,7 +301,7 @@ def _read_want(a: Fields) -> tuple[bytes, ...]:
 
 
 def _read_contacts(r: Fields, key: bytes, size: int) -> tuple[Contact, ...]:
-    """Return the contacts in a string of `size` bytes each."""
+    """Parse compact node info, with `size` bytes per contact."""
     raw = _read_bytes(r, key, b"")
     if len(raw) % size:
         raise Refused("cut-off contact")
@@ -313,7 +309,7 @@ def _read_contacts(r: Fields, key: bytes, size: int) -> tuple[Contact, ...]:
 
 
 def _read_peers(r: Fields) -> tuple[Address, ...]:
-    """Return the peers in a list of strings; those of odd lengths are left out."""
+    """Parse a list of compact peers, skipping entries of invalid length."""
     values = r[b"values"]
     if type(values) is not list:
         raise Refused("peers are no list")
@@ -354,12 +350,12 @@ def _read_item(fields: Fields) -> Item:
     return Item(encoded, public, signature, salt, _read_number(fields, b"seq"))
 
 
-# Compact form: a contact is its 20-byte id, its host and its port in network order. The
-# same few come by in every reply, so both directions remember what they made last.
+# Compact node info: a 20-byte id, the IP address and the port, in network order. The
+# same contacts recur in many replies, so both directions are cached.
 
 NODE_BYTES, NODE6_BYTES = 26, 38
 MAX_NAMED = 1 << 18  # more than the largest cluster has nodes
-_from_bytes = int.from_bytes  # to find it takes as long as to call it
+_from_bytes = int.from_bytes  # the attribute lookup costs as much as the call
 _PORT = struct.Struct("!H")
 
 
@@ -377,7 +373,7 @@ def unpack_address(raw: bytes) -> Address:
 
 
 class _Packed(dict[Contact, bytes]):
-    """The contacts that nodes of this process have named: 26 bytes each, 38 on IPv6."""
+    """A cache of the contacts that this process has encoded: 26 bytes, 38 on IPv6."""
 
     def __missing__(self, contact: Contact) -> bytes:
         if len(self) >= MAX_NAMED:
@@ -385,12 +381,12 @@ class _Packed(dict[Contact, bytes]):
             _UNPACKED.clear()
         raw = contact.id.to_bytes(20) + pack_address(contact.address)
         shared = _UNPACKED[raw] = _read_node(raw)
-        self[shared] = raw  # tables hold this very object, which spares a comparison
+        self[shared] = raw  # tables hold this same object, so identity suffices
         return raw
 
 
 class _Unpacked(dict[bytes, Contact]):
-    """The same by their bytes; what only strangers name does not get in."""
+    """The reverse cache of `_Packed`; contacts that were only received are not kept."""
 
     def __missing__(self, raw: bytes) -> Contact:
         return _read_node(raw)
@@ -407,5 +403,5 @@ def _read_node(raw: bytes) -> Contact:
 
 @lru_cache(maxsize=64)
 def _cutter(size: int, length: int) -> Callable[[bytes], tuple[bytes, ...]]:
-    """Return what cuts `length` bytes into pieces of `size`, which leave no rest."""
+    """Return a function that splits `length` bytes into pieces of `size`."""
     return struct.Struct(f"{size}s" * (length // size)).unpack

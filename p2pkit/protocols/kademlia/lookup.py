@@ -1,9 +1,9 @@
-"""Lookup: the walk toward a key, as an object that is stepped.
+"""The iterative node lookup, as a state machine.
 
-What it shows: keep alpha requests in flight to the nearest candidates not yet asked;
-each answer names nearer ones; end when the k nearest, leaving out those that failed,
-*have all answered*. A slow peer gives its slot to the next but may still answer, so
-the walk never waits for the slowest of a round.
+What it shows: keep alpha requests in flight to the closest unqueried candidates; each
+response returns closer ones; stop when the k closest that have not failed *have all
+responded*. A slow peer frees its slot but may still respond, so no round waits for it.
+
 Source: "Kademlia", IPTPS 2002, section 2.3, with loose instead of strict parallelism.
 Read next: ``messages.py``, then ``node.py``.
 """
@@ -18,11 +18,11 @@ from msgspec import Struct
 
 from p2pkit.core import Contact, Step
 
-MOST_IDS = 2  # at one address: the one before a restart, and the one after
+MOST_IDS = 2  # one from before a restart, and one after
 
 
 class State(Enum):
-    """What we know of a candidate."""
+    """The state of a candidate in a lookup."""
 
     HEARD = "somebody named it; not asked yet"
     ASKED = "asked, the answer may come any moment"
@@ -36,7 +36,7 @@ OUTCOMES = {ANSWERED: "answered", FAILED: "failed"}
 
 
 class Candidate(Struct, eq=False, gc=False):
-    """A peer on the way to the target."""
+    """A peer that a lookup has learned of, and the state of its request."""
 
     contact: Contact
     hop: int
@@ -46,17 +46,17 @@ class Candidate(Struct, eq=False, gc=False):
     named: Sequence[Contact] = ()
 
     def as_step(self) -> Step:
-        """Return its request, as a trace keeps it."""
+        """Return this candidate's request as a step of the trace."""
         outcome = OUTCOMES.get(self.state, "unanswered")
         ids = tuple([contact.id for contact in self.named])
         return Step(self.contact.id, self.hop, self.asked_s, self.ended_s, outcome, ids)
 
 
 class Lookup:
-    """The walk of the node `own` toward the key `target`.
+    """The state of a lookup by the node `own` for the key `target`.
 
-    `k`, `alpha`: how many must answer; how many are asked at a time. `limit`:
-    candidates remembered, and requests in all: ten times what is usual.
+    `k` peers must respond, and `alpha` are queried concurrently. `limit` bounds both
+    the candidates and the total requests, at ten times the usual number.
     """
 
     def __init__(
@@ -66,12 +66,12 @@ class Lookup:
         self.limit = max(limit, 4 * k)
         self.candidates: dict[int, Candidate] = {}  # by distance, which is unique
         self.order: list[int] = []  # the distances, nearest first
-        self.ids_at = {own.address: MOST_IDS}  # nobody else is at ours
-        self.asked: list[Candidate] = []  # in order of asking: the trace
+        self.ids_at = {own.address: MOST_IDS}  # rejects other ids at our address
+        self.asked: list[Candidate] = []  # in query order, for the trace
         self.in_flight, self.done = 0, False
 
     def add(self, contacts: Iterable[Contact], hop: int = 1) -> None:
-        """Take in candidates; those of our own table are at hop 1."""
+        """Add candidates; those from our own routing table are at hop 1."""
         candidates, target, own = self.candidates, self.target, self.own
         for contact in contacts:
             gap = contact.id ^ target
@@ -105,7 +105,7 @@ class Lookup:
     def on_reply(self, peer: Candidate, named: Sequence[Contact], now: float) -> None:
         """Record a peer's response and the contacts that it returned."""
         self._leave_slot(peer)
-        named = named[: 2 * self.k]  # nobody may crowd out what others named
+        named = named[: 2 * self.k]  # one peer must not crowd out the others
         peer.state, peer.ended_s, peer.named = ANSWERED, now, named
         self.add(named, peer.hop + 1)
 
@@ -124,7 +124,7 @@ class Lookup:
         return [c for c in self._top() if c.state is ANSWERED]
 
     def steps(self) -> tuple[Step, ...]:
-        """Return the trace: every request, in order of asking."""
+        """Return the trace: all requests in the order they were sent."""
         return tuple([candidate.as_step() for candidate in self.asked])
 
     def _top(self) -> list[Candidate]:

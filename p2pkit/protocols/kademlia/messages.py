@@ -1,8 +1,8 @@
 """Messages of the Mainline DHT: seven queries, one kind of reply, one of error.
 
 A query carries a transaction id `tid` that its answer repeats. On the wire a reply
-does not say which query it answers, so there is one `Reply` whose fields are there or
-not; ``krpc.py`` turns all of them into bencoded dictionaries and back.
+does not say which query it answers, so there is one `Reply` with optional fields, used
+or not; ``krpc.py`` turns all of them into bencoded dictionaries and back.
 Source: BEP 5 (ping, find_node, get_peers, announce_peer), BEP 44 (get, put),
 BEP 51 (sample_infohashes), BEP 43 (read_only), BEP 32 (want), BEP 42 (observed).
 Read next: ``krpc.py``.
@@ -35,7 +35,7 @@ from p2pkit.core.libraries import (
 )
 from p2pkit.protocols.kademlia.distance import ID_BITS
 
-# Settings of Kademlia: k, alpha and every timer, each with its origin.
+# Kademlia's settings: k, alpha and every timer, each with its source.
 
 Count = Annotated[int, Meta(ge=1)]
 
@@ -68,7 +68,7 @@ class KademliaConfig(Settings, frozen=True, kw_only=True):
         up to `refresh_s` while nothing new is found. Longer in large clusters:
         `scaled`.
     token_s : float
-        Age at which a write token's secret is replaced; the one before still counts
+        Age at which a write token's secret is replaced; the previous one stays valid
         (BEP 5: 5 minutes, so tokens live up to 10).
     peer_expire_s, item_expire_s : float
         How long an announced peer and a stored item are kept (BEP 44: 2 hours).
@@ -155,7 +155,7 @@ class KademliaConfig(Settings, frozen=True, kw_only=True):
 
 
 class Query(Message, frozen=True):
-    """Base of the queries: transaction id, the asker's id and its read-only flag."""
+    """The base class of queries: transaction id, sender id and read-only flag."""
 
     tid: bytes
     sender_id: int
@@ -163,25 +163,25 @@ class Query(Message, frozen=True):
 
 
 class Ping(Query, frozen=True):
-    """Ask a node whether it is there."""
+    """A liveness check of a node."""
 
 
 class FindNode(Query, frozen=True):
-    """Ask for the contacts a node knows nearest to `target`."""
+    """A query for the receiver's contacts closest to `target`."""
 
     target: int
     want: tuple[bytes, ...] = ()
 
 
 class GetPeers(Query, frozen=True):
-    """Ask who has the torrent `infohash`, and for the contacts nearest to it."""
+    """A query for the peers of the torrent `infohash`, and the closest contacts."""
 
     infohash: int
     want: tuple[bytes, ...] = ()
 
 
 class AnnouncePeer(Query, frozen=True):
-    """Say that we have the torrent `infohash`, at `port` or the port this came from."""
+    """An announcement of a torrent's peer at `port`, or at the UDP source port."""
 
     infohash: int
     port: int
@@ -190,7 +190,7 @@ class AnnouncePeer(Query, frozen=True):
 
 
 class Get(Query, frozen=True):
-    """Ask for the item under `target`, if it is newer than `seq`."""
+    """A query for the item under `target`, if it is newer than `seq`."""
 
     target: int
     seq: int | None = None
@@ -198,7 +198,7 @@ class Get(Query, frozen=True):
 
 
 class Item(msgspec.Struct, frozen=True):
-    """A value as it travels."""
+    """A mutable or immutable BEP 44 item."""
 
     # The bencoded value, at most 1000 bytes: exactly what is hashed and signed
     encoded: bytes
@@ -223,7 +223,7 @@ class Item(msgspec.Struct, frozen=True):
         return int.from_bytes(digest, "big")
 
     def is_valid(self) -> bool:
-        """Tell whether the signature is right; an immutable item has none to check."""
+        """Return whether the signature is valid; always True for an immutable item."""
         if not self.public:
             return True
         signed = signed_bytes(self.encoded, self.seq, self.salt)
@@ -231,10 +231,10 @@ class Item(msgspec.Struct, frozen=True):
 
 
 class Put(Query, frozen=True):
-    """Store `item`; `cas` demands the sequence number that it replaces.
+    """A request to store `item`; `cas` is the sequence number that it must replace.
 
-    `age_s` is ours: a holder that passes an item on says how old it is, so that
-    replication does not keep alive what nobody publishes any more.
+    `age_s` is our extension: a replicated item carries its age, so that replication
+    does not keep an item alive once its publisher stops republishing it.
     """
 
     item: Item
@@ -244,21 +244,21 @@ class Put(Query, frozen=True):
 
 
 class SampleInfohashes(Query, frozen=True):
-    """Name some of the infohashes that you keep."""
+    """A query for a sample of the infohashes that the receiver stores (BEP 51)."""
 
     target: int
     want: tuple[bytes, ...] = ()
 
 
 class Unanswerable(Query, frozen=True):
-    """A query that cannot be carried out: why, as an error code and a few words."""
+    """An invalid query, with the error code and message to respond with."""
 
     code: int
     reason: str
 
 
 class Sample(Message, frozen=True):
-    """Part of a reply: `infohashes` out of `num`, and when to ask again."""
+    """A reply's sample of `infohashes` out of `num`, and its refresh interval."""
 
     interval_s: int
     num: int
@@ -266,11 +266,10 @@ class Sample(Message, frozen=True):
 
 
 class Reply(Message, frozen=True):
-    """The answer to any query; what was not asked for is not there.
+    """The response to any query; fields that do not apply are None or empty.
 
-    `nodes` and `nodes6` are the contacts nearest to the target, on IPv4 and on IPv6,
-    None where not asked for; `peers` are those of a torrent, `observed` is the
-    asker's address as the node saw it.
+    `nodes` and `nodes6` are the closest IPv4 and IPv6 contacts, `peers` are a torrent's
+    peers, and `observed` is the querying node's address as the responder saw it.
     """
 
     tid: bytes
@@ -286,12 +285,12 @@ class Reply(Message, frozen=True):
 
     @property
     def contacts(self) -> tuple[Contact, ...]:
-        """The contacts of both families."""
+        """The IPv4 and IPv6 contacts together."""
         return (self.nodes or ()) + (self.nodes6 or ())
 
 
 class Error(Message, frozen=True):
-    """A query was refused."""
+    """An error response to a query."""
 
     tid: bytes
     code: int
@@ -313,22 +312,21 @@ ERRORS = {
     CAS_MISMATCH: "the compared sequence number is not the stored one",
     OLD_SEQ: "sequence number lower than the stored one",
 }
-"""What each error code says (BEP 5, BEP 44)."""
+"""The description of each error code (BEP 5, BEP 44)."""
 
 
-# Items: values that nobody need be trusted to hold. An immutable one is named by the
-# hash of its bytes; a mutable one by its publisher's key, and carries a signature over
-# its sequence number and its bytes (BEP 44).
+# Items are self-certifying (BEP 44). An immutable one is keyed by its hash; a mutable
+# one by its publisher's public key, and it signs its sequence number and value.
 
 MAX_VALUE_BYTES = 1000
-"""Longest bencoded value that nodes must take (BEP 44)."""
+"""Maximum size of a bencoded value that nodes must accept (BEP 44)."""
 
 MAX_SALT_BYTES = 64
-"""Longest salt (BEP 44)."""
+"""Maximum size of a salt (BEP 44)."""
 
 
 def key_of(key: int | bytes | str) -> Id:
-    """Return a key, given as a number, as 20 bytes or as 40 hexadecimal digits."""
+    """Parse a key given as an integer, 20 bytes or 40 hexadecimal digits."""
     if isinstance(key, Id) and not key >> ID_BITS:
         return key
     try:
@@ -351,7 +349,7 @@ def mutable_target(public: bytes, salt: bytes = b"") -> int:
 
 
 def signed_bytes(encoded: bytes, seq: int, salt: bytes = b"") -> bytes:
-    """Return what the signature of a mutable item covers.
+    """Return the bytes that the signature of a mutable item covers.
 
     Examples
     --------

@@ -1,11 +1,12 @@
-"""A node of Kademlia, as the Mainline DHT runs it, and what it does for its user.
+"""The Kademlia node, as in the Mainline DHT, and its public operations.
 
-What it shows: to join is to look up one's own id; to store is to walk to the key and
-leave the value at the k nearest nodes; to find is the same walk, ended by who has it.
+What it shows: a node joins by looking up its own id, stores a value at the k closest
+nodes that a lookup finds, and retrieves it with a lookup that ends at the first holder.
+
 Source: P. Maymounkov and D. Mazieres, "Kademlia", IPTPS 2002; BEP 5 (torrents), BEP 44
-(items), BEP 51 (samples), BEP 43 (nodes that only ask).
-Simplified: only our own range splits (paper 4.2); values are not cached along the way
-(2.3); IPv6 is an overlay apart (BEP 32).
+(items), BEP 51 (samples), BEP 43 (read-only nodes).
+Simplified: only our own range splits (paper 4.2); values are not cached along the
+lookup path (2.3); IPv6 is a separate overlay (BEP 32).
 Read first: ``distance.py``, ``bucket.py``, ``table.py``, ``lookup.py``.
 Read next: ``peers.py``, ``walk.py``, ``upkeep.py``, ``responder.py``, ``values.py``.
 """
@@ -61,14 +62,14 @@ class Kademlia(Protocol):
     """A Kademlia node: the distributed hash table of BitTorrent's Mainline DHT."""
 
     codec: ClassVar[KrpcCodec] = KrpcCodec()
-    topology = None  # it finds the others by itself
+    topology = None  # it discovers peers itself
     id_bits: ClassVar[int] = ID_BITS
     Config: ClassVar[type[KademliaConfig]] = KademliaConfig
 
     def __init__(self, ctx: Context, config: KademliaConfig | None = None) -> None:
         self.ctx = ctx
         self.config: KademliaConfig = self.Config.of(config)
-        self.remembered: list[Address] = []  # from before a restart
+        self.remembered: list[Address] = []  # contacts saved before a restart
         self._operations = 0
         self.storage = Storage(self.config)
         self.values, self.torrents = Values(self), Torrents(self)
@@ -82,7 +83,7 @@ class Kademlia(Protocol):
     def choose_id(
         rng: Rng, address: Address, config: KademliaConfig | None = None
     ) -> int:
-        """Return a random id, or with the `bep42` switch one that fits `address`."""
+        """Return a random id or, with `bep42`, one derived from `address`."""
         if config is not None and config.bep42:
             return hardened.make_id(address[0], rng)
         return rng.getrandbits(ID_BITS)
@@ -110,10 +111,10 @@ class Kademlia(Protocol):
         return operation
 
     def put(self, value: bytes) -> Operation[Id]:
-        """Store a value under its hash, which is the key it is found by.
+        """Store a value under its hash, which becomes its key.
 
         The value is bytes, or an int, list or dictionary as bencoding allows, of at
-        most 1000 bytes. We put it again every hour while we run.
+        most 1000 bytes. The node republishes it every hour.
         """
         return self._publish("put", Item(encode_value(value)))
 
@@ -153,14 +154,14 @@ class Kademlia(Protocol):
             number = 1 if item is None else item.seq + 1
             try:
                 self._store(signed_item(secret, value, number, salt), operation)
-            except LocalProtocolError as error:  # the highest number is taken
+            except LocalProtocolError as error:  # the sequence number overflowed
                 operation.fail(error)
 
         self.values.get(draft.target, end, salt)
         return operation
 
     def put_item(self, item: Item) -> Operation[Id]:
-        """Store an item as it is: one that is signed already needs no secret."""
+        """Store an existing item unchanged; a signed one needs no secret key."""
         return self._publish("put_item", item)
 
     def get_mutable(self, public: bytes, salt: bytes = b"") -> Operation[Item | None]:
@@ -192,7 +193,7 @@ class Kademlia(Protocol):
         return operation
 
     def sample_infohashes(self, contact: Contact) -> Operation[list[Id]]:
-        """Ask a peer for some of the infohashes that it keeps peers of (BEP 51)."""
+        """Ask a peer for a sample of the infohashes that it stores (BEP 51)."""
         operation: Operation[list[Id]] = self._begin("sample_infohashes", contact.id)
         self.torrents.sample(contact, operation)
         return operation
@@ -240,7 +241,7 @@ class Kademlia(Protocol):
         return (Edge("bucket", entry.contact) for entry in self.peers.table)
 
     def inspect(self) -> dict[str, Any]:
-        """Return the buckets and what is stored, as plain data."""
+        """Return the buckets and the stored keys, as plain data."""
         stored = self.storage.inspect(self.ctx.now())
         sizes = {"k": self.config.k, "id_bits": self.id_bits}
         return {"buckets": self.peers.table.inspect(), **stored, **sizes}
@@ -249,7 +250,7 @@ class Kademlia(Protocol):
         """Return what a restart needs: contacts, items held, and items published.
 
         Contacts are kept as addresses to join through, not as table entries: after a
-        restart each has to answer again before it is believed.
+        restart each must respond again before it is added.
         """
         now = self.ctx.now()
         contacts = [pack_address(entry.contact.address) for entry in self.peers.table]
@@ -266,7 +267,7 @@ class Kademlia(Protocol):
         Raises
         ------
         LocalProtocolError
-            If the bytes are not what `save` makes.
+            If the saved state is corrupt.
         """
         now = self.ctx.now()
         try:

@@ -21,9 +21,9 @@ from p2pkit.protocols.kademlia.restraint import Restraint
 
 
 class Peers:
-    """Our side of every exchange: requests, and the routing table they feed.
+    """A node's outgoing requests, and the routing table that their results update.
 
-    `on_new` is called with each contact that is new in the table.
+    `on_new` is called with each contact that is added to the table.
     """
 
     def __init__(
@@ -46,20 +46,20 @@ class Peers:
         sends: int | None = None,
         on_refusal: Callable[[Error], None] | None = None,
     ) -> None:
-        """Send a query to a contact; exactly one of the first two will be called.
+        """Send a query; exactly one of `on_reply` and `on_failure` will be called.
 
-        With `sends` it is sent that often at most, though waited for as long. Who
-        gives `on_refusal` is told of an error there, and not as of a failure.
+        `sends` limits retransmissions but not the timeout. If `on_refusal` is given, it
+        receives error responses instead of `on_failure`.
         """
-        if self.requests.full:  # that is our trouble, not the contact's
+        if self.requests.full:  # a local limit, so do not blame the contact
             self.ctx.after(0.0, on_failure)
             return
 
         def answered(answer: Reply | Error) -> None:
-            if isinstance(answer, Error):  # it refused, and is alive
+            if isinstance(answer, Error):  # it is alive but refused
                 on_refusal(answer) if on_refusal else on_failure()
             elif answer.sender_id != contact.id:
-                failed()  # another node lives there now
+                failed()  # another node has this address now
             else:
                 self.heard(contact)
                 on_reply(answer)
@@ -92,7 +92,7 @@ class Peers:
         self.requests.ask(address, query, answered, on_failure)
 
     def on_answer(self, sender: Address, answer: Reply | Error) -> None:
-        """Hand an answer to whoever waits for it."""
+        """Dispatch a response or error to its pending request."""
         pending = self.requests.settle(sender, answer.tid)
         if pending is None:
             reason = "answer nobody waits for"
@@ -100,18 +100,18 @@ class Peers:
         pending.on_reply(answer)
 
     def admitted(self, contacts: Sequence[Contact]) -> Sequence[Contact]:
-        """Return the contacts whose ids may be at their addresses."""
+        """Return the contacts whose ids pass the BEP 42 check, if it is enabled."""
         if not self.config.bep42:
             return contacts
         exempt, fits = self.config.bep42 != "enforce", hardened.fits
         return [one for one in contacts if fits(one.id, one.address[0], exempt=exempt)]
 
     def would_take(self, contact: Contact) -> bool:
-        """Tell whether the table would take a peer in, if it answered."""
+        """Return whether a peer would be added to the table if it responded."""
         return self.table.would_take(contact) and bool(self.admitted([contact]))
 
     def heard(self, contact: Contact) -> None:
-        """Take note that a peer answered us."""
+        """Update the routing table after a response from a peer."""
         table, now = self.table, self.ctx.now()
         self.restraint.note(contact.address)
         misfit = self.config.bep42 and not self.admitted([contact])
@@ -126,21 +126,21 @@ class Peers:
                 self.checks.check(oldest.contact)
 
     def ping(self, tid: bytes) -> Query:
-        """Return a ping of ours."""
+        """Build a ping query."""
         return Ping(tid, self.ctx.me.id, self.config.read_only)
 
 
 class Checks:
-    """The pings of one node that are on their way; never two to one peer."""
+    """A node's pending liveness checks, at most one per peer."""
 
     def __init__(self, peers: Peers) -> None:
         self.peers = peers
         self.running: dict[int, Contact] = {}
 
     def noticed(self, contact: Contact) -> None:
-        """Take note that a peer asked us: ping it if the table would take it.
+        """Handle an incoming query: ping the sender if the table would accept it.
 
-        A contact in doubt is pinged as well: it seems to be back.
+        A questionable contact is pinged too, since it seems to be back.
         """
         node_id, table = contact.id, self.peers.table
         bucket = table.bucket(node_id)
@@ -151,14 +151,14 @@ class Checks:
                 if known.misses:
                     self.check(contact)
         elif (
-            table.has_room(bucket)  # seldom, and quickly seen
+            table.has_room(bucket)  # rarely true, and cheap to test
             and self.peers.would_take(contact)
             and node_id != table.own
         ):
             self.check(contact)
 
     def check(self, contact: Contact, on_end: Callable[[], None] | None = None) -> bool:
-        """Ping a peer; tell whether that is done, and call `on_end` at its end."""
+        """Ping a peer and then call `on_end`; return False if the ping is skipped."""
         node_id, config = contact.id, self.peers.config
         known = self.peers.table.bucket(node_id).entries.get(node_id)
         stranger = known is None or known.contact.address != contact.address
@@ -177,7 +177,7 @@ class Checks:
         return True
 
     def check_silent(self, silent_s: float, on_end: Callable[[], None]) -> None:
-        """Ping the contacts in doubt or silent for `silent_s`; then call `on_end`."""
+        """Ping contacts that are questionable or idle for `silent_s`; then `on_end`."""
         oldest_s = self.peers.ctx.now() - silent_s
         silent = [
             entry.contact

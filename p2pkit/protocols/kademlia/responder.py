@@ -1,8 +1,9 @@
-"""Responder: the half of a node that answers queries.
+"""The responder: the server side of a node, which answers queries.
 
-It asks nothing, so it is its table, its storage and a secret for tokens.
+It sends no queries, so it needs only the routing table, storage and a token secret.
+
 Source: BEP 5 "DHT Queries", BEP 44 "get" and "put", BEP 51; BEP 32 for IPv6.
-Read next: ``values.py``, what is kept for others, and what others keep for us.
+Read next: ``values.py``, for storage and replication.
 """
 
 from __future__ import annotations
@@ -34,11 +35,11 @@ Answerable = (
 )
 
 NODES_BESIDE_ITEM = 8
-"""Contacts named beside an item: with 1000 bytes of value still one Ethernet frame."""
+"""Maximum contacts sent with an item, so a 1000-byte value fits an Ethernet frame."""
 
 
 class Responder:
-    """Answers queries out of one node's table and storage."""
+    """Answers queries from one node's routing table and storage."""
 
     def __init__(
         self,
@@ -52,7 +53,7 @@ class Responder:
         self.family = b"n6" if ":" in ctx.me.address[0] else b"n4"
 
     def answer(self, sender: Address, query: Answerable) -> m.Reply | m.Error:
-        """Return the answer to one query; an error if it breaks a rule."""
+        """Return the response to a query, or an error if it is invalid."""
         match query:
             case m.FindNode():
                 return self._reply(sender, query, self._nearest(query.target, query))
@@ -75,7 +76,7 @@ class Responder:
 
     def _on_get_peers(self, sender: Address, query: m.GetPeers) -> m.Reply:
         now = self.ctx.now()
-        # 50 peers of 8 bytes beside 8 nodes keep a reply within 1200 bytes.
+        # 50 peers of 8 bytes plus 8 nodes keep a reply within 1200 bytes.
         peers = tuple(self.storage.peers_of(query.infohash, now)[:50])
         token = self.tokens.give(sender[0], now)
         nodes = self._nearest(query.infohash, query)
@@ -131,7 +132,7 @@ class Responder:
         nearest: tuple[Contact, ...] | None = None,
         **fields: Any,
     ) -> m.Reply:
-        """Return a reply; contacts stand in the field of our own address family."""
+        """Build a reply, with the contacts in the field for our address family."""
         if self.config.bep42:
             fields["observed"] = sender
         if self.family == b"n4":
@@ -141,7 +142,7 @@ class Responder:
     def _nearest(
         self, target: int, query: m.FindNode | m.GetPeers | m.Get | m.SampleInfohashes
     ) -> tuple[Contact, ...] | None:
-        """Return our k contacts nearest to the target, the asker left out.
+        """Return our k contacts closest to the target, excluding the sender.
 
         None if only contacts of the other address family are wanted.
         """
@@ -151,17 +152,16 @@ class Responder:
 
 
 MAX_IPV6_BYTES = 1024
-"""Longest datagram that a node sends over IPv6, where routers cut nothing (BEP 32)."""
+"""Maximum datagram size over IPv6, where routers do not fragment (BEP 32)."""
 
-PEER6_BYTES = 21  # 18, and what says so
+PEER6_BYTES = 21  # 18 bytes plus the bencoding prefix
 
 
 def shortened(reply: m.Reply) -> m.Reply:
-    """Return a reply without what is too much for one datagram over IPv6.
+    """Trim a reply so that it fits one IPv6 datagram.
 
-    Contacts beyond the 8 that BEP 32 wants go first, then peers, then the other
-    contacts. A value is never cut: one of 1000 bytes (BEP 44) breaks the rule, but
-    alone it still fits the 1280 bytes that every IPv6 path carries.
+    Contacts beyond BEP 32's 8 are dropped first, then peers, then the other contacts. A
+    1000-byte value (BEP 44) exceeds the limit but is kept: it fits IPv6's MTU of 1280.
     """
     over = len(write(reply)) - MAX_IPV6_BYTES
 
@@ -180,13 +180,12 @@ def shortened(reply: m.Reply) -> m.Reply:
     return msgspec.structs.replace(reply, nodes6=nodes, peers=peers)
 
 
-# Write tokens prove that whoever stores can also receive at its address. Each is a hash
-# of the asker's host and a secret that only we know, so we keep no list of whom we gave
-# one, and a forged source address cannot store.
+# Write tokens prove that a storing node can receive at its address, so spoofed sources
+# cannot store. A token is a hash of the host and our secret, so it needs no state.
 
 
 class Tokens:
-    """Gives and checks tokens under a secret that changes every `rotate_s` seconds."""
+    """Issues and validates write tokens; the secret rotates every `rotate_s`."""
 
     def __init__(self, rng: Rng, rotate_s: float) -> None:
         self.rng, self.rotate_s = rng, rotate_s
@@ -194,12 +193,12 @@ class Tokens:
         self.rotated_s = 0.0
 
     def give(self, host: str, now: float) -> bytes:
-        """Return the token for an asker at `host`."""
+        """Return the write token for `host`."""
         self._rotate(now)
         return _token(self.secret, host)
 
     def is_good(self, token: bytes, host: str, now: float) -> bool:
-        """Tell whether `host` was given `token` under this secret or the one before."""
+        """Return whether `token` matches `host` under this or the previous secret."""
         self._rotate(now)
         return token in (_token(self.secret, host), _token(self.previous, host))
 
@@ -212,6 +211,6 @@ class Tokens:
         self.rotated_s += turns * self.rotate_s
 
 
-@lru_cache(1 << 14)  # the same few ask again and again
+@lru_cache(1 << 14)  # the same hosts query repeatedly
 def _token(secret: bytes, host: str) -> bytes:
     return sha1(secret + host.encode(), usedforsecurity=False).digest()[:8]

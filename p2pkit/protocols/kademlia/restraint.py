@@ -8,8 +8,8 @@ This differs from BEP 5, which answers every query at once. It costs two message
 round trip for each peer not seen for `PROOF_S`. A read-only peer answers no ping, so it
 gets short responses, without contacts or values.
 The limit: a victim that is a DHT node answers the ping, and then gets the response.
-Source: the same idea as in RFC 9000, section 8: three times what came in, until the
-address is proved; RFC 7873 does it with cookies.
+Source: the same idea as in RFC 9000, section 8: three times the bytes received, until
+the address is validated; RFC 7873 does it with cookies.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ from p2pkit.protocols.kademlia.messages import Query
 if TYPE_CHECKING:
     from p2pkit.protocols.kademlia.peers import Peers
 
-PROOF_S = 600.0  # as long as a write token counts (BEP 5)
+PROOF_S = 600.0  # the lifetime of a write token (BEP 5)
 MAX_PROVED = 10_000
-MAX_WAITING = 4  # answers that wait for one address
-PING_BYTES = 86  # with its own IP and UDP headers
+MAX_WAITING = 4  # responses queued per address
+PING_BYTES = 86  # including IP and UDP headers
 
 
 class Restraint:
-    """Sends the answers of one node, the long ones when their asker is proved."""
+    """Sends a node's responses, holding long ones until the address is verified."""
 
     def __init__(self, peers: Peers) -> None:
         self.peers, self.factor = peers, peers.config.max_reply_factor
@@ -40,7 +40,7 @@ class Restraint:
         self.waiting: dict[Address, list[m.Reply]] = {}
 
     def note(self, address: Address) -> None:
-        """Take note that a peer has answered us, at its address."""
+        """Mark an address as verified, because a peer responded from it."""
         if self.factor:
             self.proved.put(address, self.peers.ctx.now())
 

@@ -24,10 +24,9 @@ from p2pkit.protocols.kademlia.distance import (
 
 
 class RoutingTable:
-    """The buckets of the node `own`; only peers that answered us get in.
+    """The k-buckets of the node `own`; only peers that have responded are added.
 
-    `own`: our id, which is never in the table itself. `k`, `max_misses`: size of a
-    bucket; failed requests until a contact goes in any case.
+    `k` is the bucket size; `max_misses` failed requests always evict a contact.
     """
 
     def __init__(self, own: int, k: int, max_misses: int) -> None:
@@ -64,7 +63,7 @@ class RoutingTable:
         return self.has_room(self.bucket(contact.id))
 
     def heard(self, contact: Contact, now: float) -> Place:
-        """Take note that a peer, not ourselves, answered a request of ours."""
+        """Record a response from a peer, splitting the last bucket if needed."""
         bucket = self.bucket(contact.id)
         while bucket is self.buckets[-1] and self._splits_for(contact):
             self._split(now)
@@ -76,9 +75,9 @@ class RoutingTable:
         return self.bucket(node_id).missed(node_id, self.max_misses)
 
     def closest(self, target: int, count: int, but: int = -1) -> list[Contact]:
-        """Return the good contacts nearest to `target`, nearest first, `count` at most.
+        """Return up to `count` good contacts closest to `target`, closest first.
 
-        The id `but` is left out. Mostly the bucket that covers the target is enough.
+        The id `but` is excluded. Usually the bucket that covers the target suffices.
         """
         found = self.bucket(target).good(but)
         if len(found) < count:
@@ -122,7 +121,7 @@ class RoutingTable:
         return is_new and last.full and len(self.buckets) < ID_BITS
 
     def _split(self, now: float) -> None:
-        """Split the last bucket: those that share one bit more go into a new one."""
+        """Split the last bucket; contacts that share one more bit move to a new one."""
         depth = len(self.buckets) - 1
         far, near = self.buckets[-1], KBucket(self.k, now)
         for entries, new in (

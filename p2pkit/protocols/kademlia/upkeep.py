@@ -1,11 +1,11 @@
 """Maintenance: joining the overlay and refreshing buckets.
 
-What it shows: a node joins by looking up its own id, then fills its remaining buckets
-by looking up random ids. Each id must come from the bucket's range, or the lookup finds
-peers for other buckets; and contacts from only one part of the range make lookups
-longer. A node refreshes again soon while it finds new peers, and backs off when it does
-not.
-Source: "Kademlia", IPTPS 2002, section 2.3; BEP 5 for the 15 minutes of a refresh.
+What it shows: a node joins by looking up its own id, then fills each remaining bucket
+by looking up random ids in its range; other ids find peers for other buckets, and
+contacts from only part of the range make lookups longer. A node refreshes again soon
+while it finds new peers, and backs off when it does not.
+
+Source: "Kademlia", IPTPS 2002, section 2.3; BEP 5 for the 15-minute refresh.
 """
 
 from __future__ import annotations
@@ -32,18 +32,18 @@ if TYPE_CHECKING:
 
 
 class Upkeep:
-    """The periodic work of one node."""
+    """Joining and periodic bucket refreshes for one node."""
 
     def __init__(self, node: Kademlia) -> None:
         self.node, self.config = node, node.config
         self.interval_s = node.config.look_around_s
-        self.size = 0  # of the table, when we last looked around
+        self.size = 0  # of the routing table, at the last refresh
         self.timer: Timer | None = None
 
     def join(self, addresses: Sequence[Address], operation: Operation[int]) -> None:
-        """Greet the addresses; at the first answer look ourselves up, then refresh.
+        """Query the addresses; after the first response, look up our id and refresh.
 
-        If nobody answers the operation fails, and we try again from time to time.
+        If no node responds, the operation fails and the join is retried periodically.
         """
         left, greeted = len(addresses), False
 
@@ -80,16 +80,15 @@ class Upkeep:
             self.node.peers.greet(address, query, answered, failed)
 
     def round(self, on_end: Callable[[], None]) -> None:
-        """Check the contacts that are in doubt or were silent for long; refresh."""
+        """Ping questionable and long-idle contacts, then refresh the buckets."""
         then = partial(self.refresh, on_end)
         self.node.peers.checks.check_silent(self.config.questionable_s, then)
 
     def refresh(self, on_end: Callable[[], None], near: bool = True) -> None:
-        """Look up a random id in the range of each bucket that wants it.
+        """Look up a random id in each bucket that is not full, questionable or idle.
 
-        Those are the buckets with room, with contacts in doubt, or idle. They take
-        turns from near to far, for what one walk brings spares others. Without `near`,
-        the bucket around our own id is left out, for who has just looked it up.
+        Buckets go one at a time, near to far, since one lookup also fills others. With
+        `near` false, our own bucket is skipped, as after a lookup of our own id.
         """
         table = self.node.peers.table
         todo = list(range(len(table.buckets) - (not near)))
@@ -105,7 +104,7 @@ class Upkeep:
         go_on()
 
     def find(self, target: int, on_end: Callable[[Walk], None]) -> None:
-        """Walk to a target with find_node queries."""
+        """Run a lookup for `target` with find_node queries."""
         self.node.peers.table.bucket(target).touched_s = self.node.ctx.now()
         query = partial(self.find_node, target)
         Walk(self.node, target, query, on_end).start()
@@ -125,10 +124,10 @@ class Upkeep:
         return lacking or idle_s >= self.config.refresh_s
 
     def _fill(self, index: int, on_end: Callable[[Walk], None]) -> None:
-        """Walk to random ids in a bucket's range, until it is full or a walk has ended.
+        """Look up random ids in a bucket's range until it is full or a lookup ends.
 
-        A walk is cut short when it has brought half a bucket: peers near one id name
-        each other, and a bucket that knows more of its range makes lookups shorter.
+        A lookup is stopped once it has added half a bucket: peers near one id return
+        each other, and contacts spread over the range make lookups shorter.
         """
         table, half = self.node.peers.table, max(1, self.config.k // 2)
         bucket = table.buckets[index]
@@ -169,7 +168,7 @@ class Upkeep:
         ).start()
 
     def _again(self, call: Callable[[], None] | None = None) -> None:
-        """Set the timer; up to a tenth sooner, so that nodes do not act in step."""
+        """Schedule the next round, up to 10 % early to desynchronize nodes."""
         self.stop()
         delay_s = self.interval_s * (1.0 - 0.1 * self.node.ctx.rng.random())
         self.timer = self.node.ctx.after(delay_s, call or self._on_look_around)

@@ -1,13 +1,12 @@
-"""Values: having others keep what we publish, finding it, and keeping it there.
+"""Storage: publishing, retrieving and replicating items and torrent peers.
 
-What it shows: items and the peers of torrents are stored alike: walk to the key, leave
-it at the k nearest. While nodes change, three clocks keep it there, which must not be
-mixed up. Publishers put their items again every hour; holders look every hour whether
-the k nearest still hold them; and an item expires a fixed time after its *publisher*
-last put it, for what holders pass on keeps its age. A newcomer is given what it is to
-hold as soon as it is in the table.
-Source: "Kademlia", IPTPS 2002, sections 2.3 and 2.5; BEP 44 for items and their two
-hours; BEP 5 and BEP 51 for torrents.
+What it shows: both are stored at the k closest nodes that a lookup finds. Three
+distinct timers handle churn. Publishers republish hourly; holders check hourly that the
+k closest still have an item; and an item expires a fixed time after its *publisher*
+last put it, since replicas keep their age. A new contact is sent its items at once.
+
+Source: "Kademlia", IPTPS 2002, sections 2.3 and 2.5; BEP 44 for items and their
+two-hour expiry; BEP 5 and BEP 51 for torrents.
 """
 
 from __future__ import annotations
@@ -49,12 +48,11 @@ if TYPE_CHECKING:
     from p2pkit.protocols.kademlia.node import Kademlia
 
 
-# Storage: what a node keeps is bounded and expires, an item a fixed time after its
-# publisher put it, however often holders pass it on among themselves.
+# Storage is bounded, and replication among holders does not extend an item's lifetime.
 
 
 class Held(msgspec.Struct):
-    """An item we hold: when its publisher put it, and when somebody last stored it."""
+    """A stored item, with when it was published and when it was last stored here."""
 
     item: Item
     put_s: float
@@ -62,15 +60,15 @@ class Held(msgspec.Struct):
 
 
 class Storage:
-    """What one node holds; the oldest goes when a bound is reached."""
+    """A node's stored items and peers; the oldest is evicted at each limit."""
 
     def __init__(self, config: KademliaConfig) -> None:
         self.config = config
         self.items: dict[int, Held] = {}  # by target, least recently stored first
-        self.peers: dict[int, dict[Address, float]] = {}  # infohash: peer: when
+        self.peers: dict[int, dict[Address, float]] = {}  # announce times by infohash
 
     def add_peer(self, infohash: int, peer: Address, now: float) -> None:
-        """Keep a peer of a torrent."""
+        """Store an announced peer of a torrent."""
         peers = self.peers.pop(infohash, {})
         self.peers[infohash] = peers
         peers.pop(peer, None)
@@ -100,7 +98,7 @@ class Storage:
         ]
 
     def refusal(self, item: Item, cas: int | None, now: float) -> int | None:
-        """Return the error code why `item` may not be stored; None if it may."""
+        """Return the error code that rejects `item`, or None if it may be stored."""
         if self.config.check_values and not item.is_valid():
             return m.BAD_SIGNATURE
         held = self.item(item.target, now)
@@ -113,10 +111,9 @@ class Storage:
         return m.OLD_SEQ if older or forked else None
 
     def add_item(self, item: Item, age_s: float, now: float) -> None:
-        """Keep an item that its publisher put `age_s` seconds ago.
+        """Store an item that its publisher put `age_s` seconds ago.
 
-        Storing the same item again never makes it older: the publisher's own put
-        renews it, a copy passed on by a holder brings its age along.
+        Storing it again never makes it older; only the publisher's put renews it.
         """
         if age_s >= self.config.item_expire_s:
             return
@@ -128,20 +125,20 @@ class Storage:
             del self.items[next(iter(self.items))]
 
     def item(self, target: int, now: float) -> Held | None:
-        """Return what is held under `target` and has not expired."""
+        """Return the item stored under `target`, unless it has expired."""
         held = self.items.get(target)
         if held is None or now - held.put_s >= self.config.item_expire_s:
             return None
         return held
 
     def inspect(self, now: float) -> dict[str, Any]:
-        """Return the keys of the items, and of each torrent how many peers, as data."""
+        """Return the item keys and each torrent's peer count, as plain data."""
         items = [target for target in self.items if self.item(target, now)]
         torrents = {key: len(self.peers_of(key, now)) for key in self.infohashes(now)}
         return {"items": items, "peers": torrents}
 
     def expire(self, now: float) -> None:
-        """Let go of what is too old."""
+        """Remove expired items and peers."""
         for target in [t for t in self.items if self.item(t, now) is None]:
             del self.items[target]
         oldest = now - self.config.peer_expire_s
@@ -156,13 +153,13 @@ Steps = tuple[Step, ...]
 
 
 class Values:
-    """Puts and gets of one node."""
+    """The put and get operations of one node."""
 
     def __init__(self, node: Kademlia) -> None:
         self.node = node
 
     def put(self, item: Item, operation: Operation[Id]) -> None:
-        """Walk to the item's key and store it at the k nearest nodes."""
+        """Look up the item's key and store it at the k closest nodes."""
 
         def end(walk: Walk) -> None:
             operation.steps = walk.lookup.steps()
@@ -188,10 +185,10 @@ class Values:
         on_end: Callable[[Item | None, Steps], None],
         salt: bytes = b"",
     ) -> None:
-        """Walk to a key until an item that fits it is found; None if there is none.
+        """Look up a key and pass its valid item, or None, to `on_end`.
 
-        An immutable item is proved by its hash, so the first one ends the walk; of
-        mutable ones the k nearest are asked, and the highest number wins.
+        An immutable item is verified by its hash, so the first one ends the lookup. For
+        mutable items all k closest are queried, and the highest sequence number wins.
         """
         now = self.node.ctx.now()
         held = self.node.storage.item(target, now)
@@ -225,7 +222,7 @@ class Values:
         on_end: Callable[[Walk], None],
         take: Callable[[Reply], bool] | None = None,
     ) -> None:
-        """Walk to a key with get queries."""
+        """Run a lookup for `target` with get queries."""
         query = partial(self.get_query, target)
         Walk(self.node, target, query, on_end, take).start()
 
@@ -240,13 +237,13 @@ class Values:
 
 
 class Torrents:
-    """Announcements and searches of one node."""
+    """The announce, get_peers and sampling operations of one node."""
 
     def __init__(self, node: Kademlia) -> None:
         self.node = node
 
     def announce(self, infohash: int, port: int, operation: Operation[int]) -> None:
-        """Walk to an infohash and tell the k nearest nodes that we have the torrent."""
+        """Look up an infohash and announce ourselves to the k closest nodes."""
         node, me = self.node, self.node.ctx.me
 
         def query(tid: bytes, token: bytes) -> Query:
@@ -256,7 +253,7 @@ class Torrents:
         def end(walk: Walk) -> None:
             operation.steps = walk.lookup.steps()
             near, we_hold = walk.holders()
-            # Whoever listens everywhere does not know where others reach it.
+            # A node bound to the wildcard address does not know its own IP.
             we_hold = we_hold and me.address[0] not in ("0.0.0.0", "::")
             if we_hold:
                 now = node.ctx.now()
@@ -272,7 +269,7 @@ class Torrents:
         Walk(node, infohash, partial(self._query, infohash=infohash), end).start()
 
     def get_peers(self, infohash: int, operation: Operation[list[Address]]) -> None:
-        """Walk to an infohash and collect the peers that the nodes there know."""
+        """Look up an infohash and collect the peers from all responses."""
         held = self.node.storage.peers_of(infohash, self.node.ctx.now())
         peers = dict.fromkeys(held)
 
@@ -288,10 +285,9 @@ class Torrents:
         Walk(self.node, infohash, query, end, take).start()
 
     def sample(self, contact: Contact, operation: Operation[list[Id]]) -> None:
-        """Ask one peer for some of the infohashes that it keeps peers of.
+        """Ask one peer for a sample of the infohashes that it stores.
 
-        Who does not know the question refuses it, or takes it for a find_node; who
-        knows it and keeps none sends an empty sample.
+        Without BEP 51 it returns an error or a find_node reply, not an empty sample.
         """
         me, read_only = self.node.ctx.me.id, self.node.config.read_only
 
@@ -319,21 +315,21 @@ class Torrents:
 
 
 class NotSampled(PeerUnreachable):
-    """A peer named none of its infohashes, not even that it has none."""
+    """A peer returned no sample of infohashes, not even an empty one."""
 
     def __init__(self, contact: Contact, why: str) -> None:
         super().__init__(f"no sample of infohashes from {contact}: it {why}")
 
 
-AT_ONCE = 8  # items of a round that are being looked after at a time
+AT_ONCE = 8  # items replicated or republished concurrently
 
 
 class Replication:
-    """The care of one node for what it published and what it holds."""
+    """Periodically republishes a node's own items and replicates those it holds."""
 
     def __init__(self, node: Kademlia) -> None:
         self.node, self.config, self.values = node, node.config, node.values
-        self.published: dict[int, Item] = {}  # by target; put again every hour
+        self.published: dict[int, Item] = {}  # by target; republished hourly
         self.timers: dict[str, Timer] = {}
 
     def start(self) -> None:
@@ -347,16 +343,16 @@ class Replication:
             timer.cancel()
 
     def publish(self, item: Item) -> None:
-        """Remember an item of ours, to put it again."""
+        """Register one of our items for republishing."""
         self.published.pop(item.target, None)
         self.published[item.target] = item
         if len(self.published) > self.config.max_keys:
             del self.published[next(iter(self.published))]
 
     def on_new(self, contact: Contact) -> None:
-        """Give a newcomer in our table the items that it is to hold.
+        """Send a new contact the items for which it is among the k closest.
 
-        Of all holders the nearest to the key does it, so it is done once.
+        Only the holder closest to the key does so, to avoid duplicates.
         """
         now, own = self.node.ctx.now(), self.node.ctx.me.id
         table, k = self.node.peers.table, self.config.k
@@ -369,7 +365,7 @@ class Replication:
                 self._hand_over(held.item, now - held.put_s, contact)
 
     def _replicate(self, held: Held, on_end: Callable[[], None]) -> None:
-        """Store an item we hold for others where it is missing near its key."""
+        """Store a held item at those of the k closest nodes that lack it."""
         item, have = held.item, list[int]()
 
         def take(reply: Reply) -> bool:
@@ -391,7 +387,7 @@ class Replication:
         self.values.put(item, operation)
 
     def _hand_over(self, item: Item, age_s: float, to: Contact) -> None:
-        """Store an item we hold at a newcomer, unless it has it already."""
+        """Store a held item at a new contact, unless it has it already."""
 
         def offer(reply: Reply) -> None:
             if reply.item is None and reply.token:
@@ -407,14 +403,14 @@ class Replication:
         self.node.peers.ask(to, query, offer, lambda: None)
 
     def _again(self, name: str, delay_s: float, call: Callable[[], None]) -> None:
-        """Set a timer; up to a tenth sooner, so that nodes do not act in step."""
+        """Set a timer, up to 10 % early to desynchronize nodes."""
         delay_s *= 1.0 - 0.1 * self.node.ctx.rng.random()
         self.timers[name] = self.node.ctx.after(delay_s, call)
 
     def _on_replicate(self) -> None:
         now, storage = self.node.ctx.now(), self.node.storage
         storage.expire(now)
-        # Whoever stored it lately told the other holders as well (paper 2.5).
+        # A recent store also reached the other holders, so skip it (paper 2.5).
         recent_s = now - self.config.replicate_s / 2
         due = [held for held in storage.items.values() if held.stored_s <= recent_s]
         end = partial(
@@ -434,7 +430,7 @@ class Replication:
         act: Callable[[Any, Callable[[], None]], None],
         on_end: Callable[[], None],
     ) -> None:
-        """Act on all, a few at a time, so that a round is no burst."""
+        """Run `act` on all items, a few at a time to avoid a burst."""
         left = AT_ONCE
 
         def soon() -> None:

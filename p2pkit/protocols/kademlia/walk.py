@@ -1,7 +1,6 @@
-"""Walk: a lookup carried out with requests, and what each query gets on the way.
+"""Running a lookup: sending its queries and feeding it the responses.
 
-find_node, get_peers and get differ in the query, and in what is taken from replies.
-Where a walk ends, something may be stored.
+find_node, get_peers and get differ only in the query and in what is read from replies.
 Read next: ``upkeep.py``, ``values.py``.
 """
 
@@ -21,12 +20,11 @@ if TYPE_CHECKING:
 
 
 class Walk:
-    """The lookup of `target` by `node`.
+    """A running lookup of `target` by `node`, optionally followed by a store.
 
-    `query`: makes the query of a transaction id. `on_end`: called with this walk, once,
-    when it has ended. `take`: called with each reply before it counts; returns whether
-    the walk may end; raises `RemoteProtocolError` to refuse the reply. `alpha`:
-    requests in flight, if not as the node's settings say.
+    `query` builds the query for a transaction id, and `on_end` is called once with this
+    object. `take` sees each reply first: it returns whether to stop early, or raises
+    `RemoteProtocolError` to reject the reply. `alpha` overrides the concurrency.
     """
 
     def __init__(
@@ -40,11 +38,11 @@ class Walk:
     ) -> None:
         self.node, self.query, self.on_end, self.take = node, query, on_end, take
         self.ended = False
-        self.tokens: dict[int, bytes] = {}  # by node id: what lets us store there
+        self.tokens: dict[int, bytes] = {}  # write tokens, by node id
         self.lookup = make_lookup(target, node.ctx.me, node.config, alpha)
 
     def start(self) -> None:
-        """Ask the first peers."""
+        """Query the closest contacts in the routing table."""
         self.lookup.add(self._seeds())
         self._step()
 
@@ -95,13 +93,13 @@ class Walk:
     def _on_failure(self, peer: Candidate) -> None:
         if not self.ended:
             self.lookup.on_failure(peer, self.node.ctx.now())
-            self.lookup.add(self._seeds())  # it is in doubt now, others take its place
+            self.lookup.add(self._seeds())  # other contacts replace the failed one
             self._step()
 
     def holders(self) -> tuple[list[Candidate], bool]:
-        """Return which peers are to hold the key, and whether we are to.
+        """Return the peers that should store the key, and whether we should.
 
-        They are the k nearest of those that gave a token, and of ourselves.
+        They are the k closest among ourselves and the peers that gave a write token.
         """
         lookup, k = self.lookup, self.node.config.k
         near = [c for c in lookup.closest() if c.contact.id in self.tokens]
@@ -116,7 +114,7 @@ class Walk:
         query: Callable[..., Query],
         on_end: Callable[[int], None],
     ) -> None:
-        """Send a storing query to each peer, with its token; tell how many took it."""
+        """Send each peer a store query with its token; report how many accepted."""
         left, taken = len(peers), 0
 
         def count(took: bool) -> None:
@@ -134,7 +132,7 @@ class Walk:
 
 
 class NotStored(PeerUnreachable):
-    """No node took what was to be stored."""
+    """No node accepted a put or an announcement."""
 
     definite = False
 
