@@ -4,9 +4,8 @@ What it shows: the contact accepts the new node at once, and starts a random wal
 through each of its neighbors. So the new node gets links all over the overlay, and a
 well-known contact does not end up linked to every node.
 Source: J. Leitao, J. Pereira, L. Rodrigues, "HyParView", DSN 2007, section 4.2.
-Differences: a join is acknowledged; unused contacts go into the
-passive view; a join has random jitter, because many nodes that join through one contact
-at the same instant would evict each other.
+Differences: a join is acknowledged; unused contacts enter the passive view; joins are
+jittered, since nodes that join through one contact at once would evict each other.
 Read next: ``repair.py``.
 """
 

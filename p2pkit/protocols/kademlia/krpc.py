@@ -5,7 +5,7 @@ A query has ``y`` = ``q``, its method in ``q`` and its arguments in ``a``; a rep
 
 All incoming data is validated here, once: lengths, ranges and types; unknown fields are
 ignored. An invalid query becomes `Unanswerable`, because its sender should
-get an error; other malformed data raises `RemoteProtocolError`, whose few reasons
+get an error; other malformed data raises `RemoteProtocolError`, with a reason that
 drivers count.
 Source: BEP 5 "KRPC Protocol" and "Contact Encoding", and the BEPs named in
 ``messages.py``.

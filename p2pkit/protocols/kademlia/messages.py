@@ -1,10 +1,9 @@
-"""Messages of the Mainline DHT: seven queries, one kind of reply, one of error.
+"""Messages of the Mainline DHT: seven queries, one reply type and one error type.
 
-A query carries a transaction id `tid` that its answer repeats. On the wire a reply
-does not say which query it answers, so there is one `Reply` with optional fields, used
-or not; ``krpc.py`` turns all of them into bencoded dictionaries and back.
-Source: BEP 5 (ping, find_node, get_peers, announce_peer), BEP 44 (get, put),
-BEP 51 (sample_infohashes), BEP 43 (read_only), BEP 32 (want), BEP 42 (observed).
+A response echoes its query's transaction id `tid` but not its method, so there is one
+`Reply` with optional fields. ``krpc.py`` encodes them as bencoded dictionaries.
+Source: BEP 5 (ping, find_node, get_peers, announce_peer), BEP 44 (get, put), BEP 51
+(sample_infohashes), BEP 43 (read_only), BEP 32 (want), BEP 42 (observed).
 Read next: ``krpc.py``.
 """
 
