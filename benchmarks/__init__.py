@@ -1,6 +1,6 @@
-"""What `make bench` measures: run one with ``python -m benchmarks.<name>``.
+"""The benchmarks of `make bench`; run one with ``python -m benchmarks.<name>``.
 
-Each prints JSON lines on standard output, one a measurement. A line that has the key
-``figure`` is a figure to reach: it names its ``target``, what was ``reached``, and
-whether that is ``ok``; ``python -m benchmarks`` gathers those in one table.
+Each prints one JSON line per measurement on standard output. A line with the key
+``figure`` is a performance goal: it has a ``target``, the value ``reached``, and
+whether that is ``ok``. ``python -m benchmarks`` collects those in one table.
 """

@@ -1,7 +1,7 @@
-"""Run the benchmarks, or those named, and print one table of figures to reach.
+"""Run all or the named benchmarks, and print a table of targets and results.
 
-Each runs in a process of its own, one after the other, so none warms another's
-caches. Their JSON lines are passed on; lines with a ``figure`` make up the table.
+Each runs in a separate process, one after the other, so none warms another's caches.
+Their JSON lines are forwarded; lines with a ``figure`` make up the table.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ NAMES = (
 
 
 def run(name: str) -> list[dict[str, Any]]:
-    """Run one benchmark, pass its lines on, and return its figures."""
+    """Run one benchmark, forward its output, and return its ``figure`` lines."""
     print(f"--- {name}", file=sys.stderr, flush=True)
     command = [sys.executable, "-m", f"benchmarks.{name}"]
     figures = []
@@ -77,7 +77,7 @@ def run(name: str) -> list[dict[str, Any]]:
 
 
 def main() -> int:
-    """Run what was asked for; return 1 if a figure was missed."""
+    """Run the selected benchmarks; return 1 if a target was missed."""
     parser = argparse.ArgumentParser(prog="benchmarks", description=__doc__)
     parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(NAMES))
     names = parser.parse_args().names or NAMES

@@ -1,9 +1,9 @@
 """Seeds per second on plain asyncio programs, here and in other simulation testers.
 
 Run as ``python -m benchmarks.asyncio_seeds``; prints JSON lines. `seedloop`, `simloom`
-and `simloop` need Python 3.12, and are left out where they are not installed. seedloop
+and `simloop` need Python 3.12, and are skipped if they are not installed. seedloop
 has no asyncio sockets, so it runs only the program without a network. The testers take
-turns, and the figure is the median processor time of a round.
+turns, and the result is the median CPU time of a round.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class Datagrams(asyncio.DatagramProtocol):
     nodes = 3
 
     async def start(self, host: str) -> None:
-        """Listen."""
+        """Open the UDP endpoint."""
         loop, self.replies = asyncio.get_running_loop(), asyncio.Queue[bytes]()
         self.end, _ = await loop.create_datagram_endpoint(
             lambda: self, local_addr=(host, PORT)
@@ -75,7 +75,7 @@ class Datagrams(asyncio.DatagramProtocol):
             self.replies.put_nowait(data)
 
     async def work(self, peer: str) -> int:
-        """Return how many replies were right."""
+        """Send the requests and return the number of correct replies."""
         right = 0
         for number in range(REQUESTS):
             self.end.sendto(b"?%d" % number, (peer, PORT))
@@ -84,12 +84,12 @@ class Datagrams(asyncio.DatagramProtocol):
 
 
 class Streams:
-    """The same over TCP, with five requests on each connection."""
+    """Three nodes that exchange requests over TCP, five per connection."""
 
     nodes = 3
 
     async def start(self, host: str) -> None:
-        """Listen."""
+        """Start the TCP server."""
         self.server = await asyncio.start_server(self.serve, host, PORT)
 
     async def serve(self, reader: Any, writer: Any) -> None:
@@ -100,7 +100,7 @@ class Streams:
         writer.close()
 
     async def work(self, peer: str) -> int:
-        """Return how many replies were right."""
+        """Send the requests and return the number of correct replies."""
         right = 0
         for _ in range(REQUESTS // 5):
             reader, writer = await asyncio.open_connection(peer, PORT)
@@ -136,7 +136,7 @@ def trial_of(program: type[Any]) -> Trial:
 
 
 async def play(program: type[Any], spawn: Callable[[str, Any], Any]) -> None:
-    """Do the same in another tester; `spawn` runs a coroutine on a named host."""
+    """Run the program in another tester; `spawn` starts a coroutine on a host."""
     nodes = {f"n{number}": program() for number in range(program.nodes)}
     await asyncio.gather(*(spawn(name, x.start(name)) for name, x in nodes.items()))
     peers = [*nodes][1:] + [*nodes][:1]
@@ -146,18 +146,18 @@ async def play(program: type[Any], spawn: Callable[[str, Any], Any]) -> None:
 
 
 async def in_seedloop(program: type[Any], _world: Any) -> None:
-    """Play one seed."""
+    """Run one seed in seedloop."""
     await play(program, lambda _, work: asyncio.create_task(work))
 
 
 async def in_simloom(program: type[Any], world: Any) -> None:
-    """Play one seed."""
+    """Run one seed in simloom."""
     world.net.set_latency(*LATENCY_S)
     await play(program, lambda name, work: world.host(name).spawn(work))
 
 
 async def in_simloop(program: type[Any]) -> None:
-    """Play one seed."""
+    """Run one seed in simloop."""
     net = asyncio.get_running_loop().net  # type: ignore[attr-defined]
     net.set_defaults(latency=LATENCY_S)
     await play(program, lambda name, work: net.host(name).create_task(work))
@@ -178,7 +178,7 @@ def passes(tester: str, program: type[Any], trial: Trial, seeds: range) -> bool:
 
 
 def main() -> None:
-    """Print the figures."""
+    """Measure each program in each tester and print the rates."""
     installed = [one for one in ("seedloop", "simloom", "simloop") if find_spec(one)]
     # simloom and simloop collect garbage after each seed: hide our objects from them.
     trial_of(Tasks).play(0)

@@ -1,7 +1,7 @@
-"""Memberships and broadcasts beside their papers, in virtual time, with many seeds.
+"""Membership and broadcast protocols compared with their papers, in virtual time.
 
-The rows of ``p2pkit bench broadcast``; and one network told in six ways. Run with
-``--nodes 10000 --seeds 2`` for all rows at the size of the paper: that takes an hour.
+Prints the rows of ``p2pkit bench broadcast`` over many seeds, and compares six
+broadcast methods. ``--nodes 10000 --seeds 2`` uses the paper's size and takes an hour.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ COLUMNS = ("payloads", "messages", "kilobytes", "took_ms", "hops", "busiest", "r
 
 
 def ways(nodes: int, seeds: range) -> None:
-    """Tell one network the same in six ways, and print what each costs."""
+    """Broadcast on one network with six methods, and print the cost of each."""
     runs = [row for seed in seeds for row in experiments.compare(seed, nodes)]
     shown = []
     for way in experiments.WAYS:
@@ -29,7 +29,7 @@ def ways(nodes: int, seeds: range) -> None:
 
 
 def main() -> None:
-    """Measure, and print one table of figures to reach."""
+    """Run the measurements and print a table of targets and results."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--nodes", type=int, help="for all rows")
     parser.add_argument("--seeds", type=int, help="at least 2")

@@ -1,9 +1,9 @@
-"""What capturing costs, and what it loses: a cluster that says as much as it can.
+"""Overhead and packet loss of capturing, on a cluster that sends at full rate.
 
-Run as ``python -m benchmarks.capture``. Capturing begins and ends on the same cluster
-again and again, so all are measured under the same load of the machine; each round's
-share is taken with its neighbors in time, and the median is the figure. Then nodes
-say 50,000 datagrams a second for ten seconds, and the balance is printed.
+Run as ``python -m benchmarks.capture``. Capturing is switched on and off repeatedly on
+one cluster, so the machine's load is the same for all rounds. Each round is compared
+with the adjacent ones, and the median is reported. Then nodes send 50,000 datagrams per
+second for ten seconds, and the captured and sent counts are compared.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from p2pkit.core import Address, CaptureError, ClusterError
 NODES = 100
 ROUNDS = 12
 COSTS = {"ring": 0.03, "tap": 0.15}
-"""Share of throughput that each source may cost."""
+"""Maximum fraction of throughput that each capture source may cost."""
 
 CLOCKS = {"wall": "wall time", "cpu": "the hosts' own time"}
 FLOODS = (("ring", "host"), ("ring", "private"), ("tap", "host"))
@@ -33,10 +33,10 @@ TICK_S = 0.002
 
 
 class PacedEcho(Echo):
-    """Says pings at a given rate, and answers none."""
+    """A node that sends pings at a given rate and never replies."""
 
     def begin(self, to: Address, rate_hz: float, seconds: float) -> None:
-        """Say pings to a peer until the time is over."""
+        """Send pings to a peer for `seconds`."""
         self.to, self.rate_hz, self.began_s = to, rate_hz, self.ctx.now()
         self.until_s, self.said = self.began_s + seconds, 0
         self._on_tick()
@@ -51,14 +51,14 @@ class PacedEcho(Echo):
             self.ctx.after(TICK_S, self._on_tick)
 
     def receive(self, sender: Address, message: Any) -> None:
-        """Only count."""
+        """Count the message without replying."""
         self.answers += 1
 
 
 def captured(cluster: Cluster, source: str, folder: Path) -> Rate:
-    """Return the rates of one round that is captured."""
+    """Return the message rates of one round with capturing on."""
     path = folder / "cost.pcapng"
-    # Its line would stand between those of this benchmark.
+    # Keep the capture's summary line out of this benchmark's output.
     with (
         redirect_stdout(StringIO()),
         cluster.capture(path, source, overwrite=True),
@@ -67,7 +67,7 @@ def captured(cluster: Cluster, source: str, folder: Path) -> Rate:
 
 
 def costs(folder: Path) -> None:
-    """Print what each source costs of throughput, wall time and processor time."""
+    """Print each source's throughput overhead, in wall time and in CPU time."""
     with Cluster(TimedEcho, NODES, PROCESSES, seed=7, progress="none") as cluster:
         addresses = cluster.addresses
         for node, after in zip(cluster, addresses[1:] + addresses[:1], strict=True):
@@ -87,7 +87,7 @@ def costs(folder: Path) -> None:
 def report(
     source: str, most: float, kind: str, off: list[Rate], on: list[Rate]
 ) -> None:
-    """Print the rates of one kind, and the share that a source costs of them."""
+    """Print the rates for one clock, and the overhead of a capture source."""
     was, now_is = ([getattr(one, kind) for one in some] for some in (off, on))
     shares = [
         1 - one / statistics.mean(was[2 * i : 2 * i + 2])
@@ -102,7 +102,7 @@ def report(
 
 
 def flood(folder: Path, source: str, network: str) -> None:
-    """Print the balance of ten seconds at full rate."""
+    """Capture ten seconds at full rate and print how many packets were lost."""
     half, path = NODES // 2, folder / "flood.pcapng"
     what = f"{source}, {network} network"
     options = {"seed": 7, "progress": "none", "network": network}
@@ -125,7 +125,7 @@ def flood(folder: Path, source: str, network: str) -> None:
 
 
 def main() -> None:
-    """Print what capturing costs and loses."""
+    """Print the overhead and the packet loss of capturing."""
     with tempfile.TemporaryDirectory() as name:
         costs(Path(name))
         for source, network in FLOODS:

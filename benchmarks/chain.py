@@ -1,4 +1,4 @@
-"""The chain: blocks through a large overlay in virtual time."""
+"""Block propagation through a large overlay in virtual time."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from p2pkit.core.driver import patient_collector, seeded
 
 
 def main() -> None:
-    """Have nodes, drawn by chance, mine one block after the other, or all at once."""
+    """Have random nodes mine blocks, one at a time or all in one burst."""
     parser = argparse.ArgumentParser(prog="benchmarks.chain", description=__doc__)
     parser.add_argument("--nodes", type=int, default=1000)
     parser.add_argument("--blocks", type=int, default=1000)

@@ -1,8 +1,8 @@
-"""Chord's published tables beside ours, its ring over sockets, and its speed.
+"""Chord compared with its published tables, ring repair over sockets, and speed.
 
 The tables are means over several seeds. *Hops* count peers that answered, without the
-owner where the paper does not count the last hop. Churn is reported without a gate:
-the paper gives a trend. Speed is measured beside Kademlia, in the same run.
+owner where the paper does not count the last hop. Churn has no pass threshold, since
+the paper gives only a trend. Speed is compared with Kademlia in the same run.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ FAILURES = {
     0.0: (3.84, 0.0), 0.1: (4.03, 0.60), 0.2: (4.22, 1.17),
     0.3: (4.44, 2.02), 0.4: (4.69, 3.23), 0.5: (5.09, 5.10),
 }  # fmt: skip
-"""Share dead: path length and time-outs a lookup (ToN 2003, table II)."""
+"""By failed fraction: path length and timeouts per lookup (ToN 2003, table II)."""
 LOADS = {
     1: (4.6, 0.01),
     2: (3.3, 0.06),
@@ -35,15 +35,15 @@ LOADS = {
     10: (1.9, 0.38),
     20: (1.65, 0.51),
 }
-"""Virtual nodes: 99th and 1st percentile of keys a node, as multiples of the mean."""
+"""By virtual nodes: 99th and 1st percentile of keys per node, relative to the mean."""
 RATES = {0.05: 0.05, 0.1: None, 0.2: None, 0.4: 0.46}
-"""Joins and leaves a second: time-outs a lookup, where we have the published one."""
+"""By joins and leaves per second: timeouts per lookup, where published."""
 SLACK = 0.20
-"""How much slower than Kademlia is allowed."""
+"""Fraction by which Chord may be slower than Kademlia."""
 
 
 def paths(_: argparse.Namespace) -> None:
-    """Measure path lengths, the last hop counted."""
+    """Measure path lengths, including the last hop."""
     for nodes, want in PATHS.items():
         # Small rings differ more from each other than lookups on one of them.
         seeds, lookups = range(1, 5 if nodes > 100 else 41), 200 if nodes < 100 else 500
@@ -86,7 +86,7 @@ def failures(_: argparse.Namespace) -> None:
 
 
 def loads(_: argparse.Namespace) -> None:
-    """Measure how evenly keys lie, and how many are lost without copies."""
+    """Measure key balance, and how many keys are lost without replicas."""
     for virtual_nodes, (high, low) in LOADS.items():
         rows = [
             experiments.load(10_000, 1_000_000, seed, virtual_nodes) for seed in SEEDS
@@ -104,7 +104,7 @@ def loads(_: argparse.Namespace) -> None:
 
 
 def churn(options: argparse.Namespace) -> None:
-    """Measure lookups while nodes come and go, in virtual time and over sockets."""
+    """Measure lookups under churn, in virtual time and over sockets."""
     rows = []
     for rate, published in RATES.items():
         found = churn_run(
@@ -132,7 +132,7 @@ def churn(options: argparse.Namespace) -> None:
 
 
 def sockets(_: argparse.Namespace) -> None:
-    """Join eight at once, kill a third at once; then look up among a thousand nodes."""
+    """Join eight nodes at once, kill 30 % at once, and check the ring and its keys."""
     rng = random.Random(7)
     with Cluster(
         Chord, 56, 56, seed=7, progress="none", stabilize_s=2.0, replicate_s=4.0
@@ -145,7 +145,8 @@ def sockets(_: argparse.Namespace) -> None:
         where = _holders(cluster)
         began = time.perf_counter()
         for index in rng.sample(range(64), 19):
-            if cluster[index].state == "alive":  # two may share a process, and its end
+            # Two nodes may share a process and die with it
+            if cluster[index].state == "alive":
                 cluster.kill(index)
         gone = {node.name for node in cluster if node.state == "dead"}
         cluster.wait_ready(timeout_s=120)
@@ -161,7 +162,7 @@ def sockets(_: argparse.Namespace) -> None:
 
 
 def speed(_: argparse.Namespace) -> None:
-    """Compare lookups a second and nodes a minute with Kademlia's."""
+    """Compare lookups per second and joins per minute with Kademlia's."""
     rates = {kind.__name__: _speed(kind) for kind in (Kademlia, Chord)}
     (their_start, their_rate, _), (our_start, our_rate, right) = rates.values()
     figure("10,000 lookups, 1,000 nodes in 4 processes", "all right", f"{right} right",

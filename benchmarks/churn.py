@@ -1,7 +1,7 @@
-"""Fifty seeds of a hundred nodes that come and go: a DHT that shall lose nothing.
+"""Fifty seeds of a 100-node DHT under churn, which must not lose any value.
 
 Run as ``python -m benchmarks.churn``; prints JSON lines. Each seed is two minutes of
-virtual time: in the first, nodes are killed and come back while others store values;
+virtual time: in the first, nodes are killed and restarted while others store values;
 after the second, each value must be found. Seeds run on two cores.
 """
 
@@ -22,7 +22,7 @@ MOST_S = 60.0
 
 
 def stores(cluster: Any) -> Verdict:
-    """Tell how many of the values that were put are found by another node."""
+    """Count how many of the stored values another node can retrieve."""
     puts = [one for one in cluster.history if (one.verb, one.outcome) == ("put", "ok")]
     alive = [one.index for one in cluster.run.seats if one.state == "alive"]
     gets = [
@@ -46,7 +46,7 @@ TRIAL = Trial(
 
 
 def main() -> None:
-    """Print the figure, and the CPU time, which others on the machine lengthen less."""
+    """Print the wall time, and the CPU time, which depends less on other load."""
     began_s = time.perf_counter()
     found = TRIAL.seeds(SEEDS, processes=2)
     took_s, cpu_s = time.perf_counter() - began_s, sum(os.times()[:4])

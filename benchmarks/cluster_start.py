@@ -1,8 +1,8 @@
-"""How long a cluster takes until its overlay has converged, and what it weighs.
+"""Time until a cluster's overlay has converged, and the memory it uses.
 
-*Ready* is when every node has joined and `wait_ready` has returned. Memory is resident
-memory as the system counts it, pages shared with the supervisor included; a node's is
-what a full host has more than one with a single node, by private pages.
+*Ready* means that every node has joined and `wait_ready` has returned. Memory is
+resident memory, including pages shared with the supervisor. Memory per node comes from
+the difference in private pages between a full host and one with a single node.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ MB = 1e6
 
 
 class Case(NamedTuple):
-    """One row: how many nodes, where, and how many seconds it may take."""
+    """One benchmark case: cluster size, backend, and target time."""
 
     carrier: str
     nodes: int
@@ -37,7 +37,7 @@ class Case(NamedTuple):
 
     @property
     def name(self) -> str:
-        """How the case is called in tables."""
+        """The label of the case in tables."""
         where = "virtual time"
         if self.carrier == "real":
             where = f"{self.processes} processes"
@@ -53,12 +53,12 @@ LARGE = (Case("real", 10_000, 8, 120.0, 1), Case("virtual", 10_000, 1, 90.0, 1))
 
 
 def hosts() -> list[psutil.Process]:
-    """Return the host processes of this one's clusters."""
+    """Return the host processes of all clusters that this process started."""
     return [host for one in psutil.Process().children() for host in one.children()]
 
 
 def measure(case: Case, seed: int) -> dict[str, Any]:
-    """Start a cluster, look keys up, and end it."""
+    """Start a cluster, look up keys, close it, and return the measurements."""
     began = time.perf_counter()
     cluster = Cluster(
         Kademlia,
@@ -107,7 +107,7 @@ def median(case: Case) -> dict[str, Any]:
 
 
 def judge(case: Case, found: dict[str, Any]) -> None:
-    """Print the figures to reach that a case speaks to."""
+    """Print a case's results against its targets."""
     ready_s = found["ready_s"] if case.carrier == "real" else found["joined_s"]
     what = "ready" if case.carrier == "real" else "joined"
     target, reached = f"at most {case.target_s:g} s", f"{ready_s:.2f} s"
@@ -117,7 +117,7 @@ def judge(case: Case, found: dict[str, Any]) -> None:
 
 
 def judge_memory(rows: dict[Case, dict[str, Any]]) -> None:
-    """Print what a host process and a node weigh."""
+    """Print the memory use per host process and per node."""
     light, full = rows[CASES[0]], rows[CASES[1]]
     host_mb = light["host_mb"]
     more = CASES[1].nodes / CASES[1].processes - 1

@@ -18,7 +18,7 @@ LINES = {
 
 
 def copies() -> None:
-    """Measure what the source sends."""
+    """Measure how many copies of the stream the source sends."""
     for viewers, most in (8, 1.5), (1000, 3):
         for way in WAYS:
             found = show(viewers, rate=32_000, seconds=5, way=way)
@@ -27,7 +27,7 @@ def copies() -> None:
 
 
 def bound() -> None:
-    """Send two minutes at nine tenths of what the lines allow at best."""
+    """Stream for two minutes at 90 % of the rate that the uplinks allow."""
     for name, (source, uploads) in LINES.items():
         found = near_bound(0.9, source, uploads)
         title = f"mesh at 90 % of the bound, {name}"
@@ -40,7 +40,7 @@ def bound() -> None:
 
 
 def failure() -> None:
-    """Let one of 20 viewers fail, under ten seeds."""
+    """Pause or kill one of 20 viewers, with ten seeds."""
     for kind in "pause", "kill":
         for way in WAYS:
             runs = [
@@ -51,7 +51,7 @@ def failure() -> None:
 
 
 def patch() -> None:
-    """Get a patch to a thousand machines."""
+    """Distribute a patch to a thousand machines."""
     for way in "flood", "gossip", "swarm":
         line({"measured": way, "reached": repr(rollout(way, 1000))})
 

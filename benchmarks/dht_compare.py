@@ -1,10 +1,10 @@
-"""Puts and gets beside other DHTs, each in a process and on a loopback of its own.
+"""Puts and gets compared with other DHTs, each in its own process and loopback.
 
-Rounds are interleaved (every system once, then every system again) and medians
-reported, for rates vary by 40 % from round to round. Datagrams are what the kernel
-counts as sent while the gets ran, upkeep included, each datagram once; memory is
-what the process grew by from its imports to the last node standing, so it says
-nothing of ``ours_in_two``, whose nodes are in two others.
+Rounds are interleaved (every system once, then every system again) and medians are
+reported, because rates vary by 40 % from round to round. Datagrams are those that the
+kernel counts as sent during the gets, maintenance included, each counted once. Memory
+is the growth of the process from after its imports until all nodes are up, so it is
+meaningless for ``ours_in_two``, whose nodes run in two other processes.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ COLUMNS = (
 
 
 def processor_s() -> float:
-    """Return the processor time of this process and of those it runs."""
+    """Return the CPU time of this process and its children."""
     me = psutil.Process()
     return sum(sum(one.cpu_times()[:2]) for one in (me, *me.children()))
 
@@ -88,7 +88,7 @@ def measure(system: str, nodes: int, seed: int) -> dict[str, Any]:
 
 
 def measure_in_child(system: str, nodes: int, seed: int) -> dict[str, Any] | None:
-    """Run one system once in a process of its own; None if it did not end well."""
+    """Run one system once in a child process; return None if it fails."""
     command = [sys.executable, "-m", "benchmarks.dht_compare", "--child", system]
     command += ["--nodes", str(nodes), "--seed", str(seed)]
     try:
@@ -123,7 +123,7 @@ def compare(systems: list[str], nodes: int, rounds: int) -> dict[str, dict[str, 
 
 
 def present(systems: list[str]) -> list[str]:
-    """Return the systems that are installed; say which are left out."""
+    """Return the systems that are installed, and report those that are skipped."""
     missing = [name for name in systems if find_spec(PACKAGES.get(name, name)) is None]
     for name in missing:
         reason = f"{name} is not installed: pip install -e '.[bench]'"
@@ -132,7 +132,7 @@ def present(systems: list[str]) -> list[str]:
 
 
 def show(medians: dict[str, dict[str, float]], nodes: int) -> None:
-    """Print the medians as a table, with rates beside ours."""
+    """Print the medians as a table, with the ratio of our rate to each system's."""
     ours = medians.get("ours", {}).get("gets_per_s")
     rows = []
     for system, numbers in medians.items():
@@ -142,7 +142,7 @@ def show(medians: dict[str, dict[str, float]], nodes: int) -> None:
 
 
 def figures(medians: dict[str, dict[str, float]], nodes: int) -> None:
-    """Print what the figures to reach were, and what was reached."""
+    """Print each target and the measured result."""
     if {"ours_in_two", "libtorrent"} <= medians.keys():
         two = medians["ours_in_two"]
         ratio = two["gets_per_s"] / medians["libtorrent"]["gets_per_s"]
@@ -189,7 +189,7 @@ def main() -> None:
     given = parser.parse_args()
     if given.child:
         line(measure(given.child, given.nodes[0], given.seed))
-        os._exit(0)  # the C++ systems take seconds to go, or never do
+        os._exit(0)  # the C++ systems take seconds to shut down, or hang
     systems = present(given.systems)
     for nodes in given.nodes:
         medians = compare(systems, nodes, given.rounds)

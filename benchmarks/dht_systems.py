@@ -1,4 +1,4 @@
-"""The DHTs that are measured side by side, each behind the same four verbs.
+"""Adapters that give the compared DHTs the same four methods.
 
 Those written in Python run on an asyncio loop (`Looped`); those written in C++ run
 threads of their own and call back. Each is driven in the way that costs it least, so
@@ -24,9 +24,9 @@ from benchmarks.loopback import datagrams_sent
 K = 8
 LIMIT_S = 30.0
 Get = tuple[int, Any]
-"""Which node asks, and for which key."""
+"""A get request: the requesting node and the key."""
 Answer = tuple[int, float, bytes | None]
-"""Which get it was, how long it took in seconds, and what came."""
+"""The result of a get: its index, its duration in seconds, and the value."""
 
 
 class Looped:
@@ -36,7 +36,7 @@ class Looped:
         self.loop = asyncio.new_event_loop()
 
     def run(self, work: Coroutine[Any, Any, Any]) -> Any:
-        """Run `work` to its end."""
+        """Run `work` to completion."""
         return self.loop.run_until_complete(work)
 
     async def get(self, node: int, key: Any) -> bytes | None:
@@ -77,7 +77,7 @@ class Ours(Looped):
         self.collector.__enter__()  # loop and collector as in every host process
 
     def up(self, nodes: int) -> None:
-        """Start `nodes` nodes, each with an address of its own, and join them."""
+        """Start `nodes` nodes, each with its own address, and join them."""
         self.open(nodes)
         for node in range(nodes):
             self.call(node, "bootstrap", [_address(0)])
@@ -85,11 +85,11 @@ class Ours(Looped):
             self.call(node, "maintain")
 
     def open(self, nodes: int) -> None:
-        """Let the nodes listen."""
+        """Open the nodes' sockets."""
         self.run(self._open(range(nodes)))
 
     def call(self, node: int, verb: str, *args: Any) -> Any:
-        """Return what a verb of a node comes to."""
+        """Call a method of a node and return its result."""
         return self.run(self._call(node, verb, *args))
 
     async def _open(self, numbers: range) -> None:
@@ -123,13 +123,13 @@ def _address(node: int) -> tuple[str, int]:
 
 
 class OursInTwo(Ours):
-    """The same with the even nodes in one process and the odd ones in another.
+    """Our DHT with the even nodes in one process and the odd ones in another.
 
-    Each makes the gets of its own nodes, with half of those that may be in flight.
+    Each process runs the gets of its nodes, with half of the in-flight limit.
     """
 
     def open(self, nodes: int) -> None:
-        """Start both processes, and let their nodes listen."""
+        """Start both processes and open their nodes' sockets."""
         context = multiprocessing.get_context("spawn")
         self.pipes = []
         for half in 0, 1:
@@ -140,7 +140,7 @@ class OursInTwo(Ours):
             self._ask(half, "_open", range(half, nodes, 2))
 
     def call(self, node: int, verb: str, *args: Any) -> Any:
-        """Return what a verb of a node comes to."""
+        """Call a method of a node and return its result."""
         return self._ask(node % 2, "_call", node, verb, *args)
 
     def gets(self, work: Sequence[Get], in_flight: int) -> list[Answer]:
@@ -212,7 +212,7 @@ class KademliaPackage(Looped):
 
 
 class Libtorrent:
-    """libtorrent sessions, limits for strangers on one address lifted."""
+    """libtorrent sessions, with the per-address limits disabled."""
 
     def __init__(self) -> None:
         import libtorrent
@@ -223,7 +223,7 @@ class Libtorrent:
         self.nodes: list[Any] = []
 
     def up(self, nodes: int) -> None:
-        """Start `nodes` sessions on 127.0.0.1 and wait until their tables stand."""
+        """Start `nodes` sessions on 127.0.0.1 and wait for stable routing tables."""
         for i in range(nodes):
             session = self.lt.session(self._settings(i))
             session.set_alert_notify(lambda i=i: self.woken.put(i))

@@ -20,21 +20,21 @@ from p2pkit.core.libraries import bdecode, bencode
 
 
 class Ping(Message, frozen=True, gc=False):
-    """A question."""
+    """A ping request."""
 
     tid: bytes
     sender: bytes
 
 
 class Pong(Message, frozen=True, gc=False):
-    """Its answer."""
+    """The reply to a ping."""
 
     tid: bytes
     sender: bytes
 
 
 class KrpcCodec:
-    """Pings in the notation of the Mainline DHT (BEP 5), 56 and 47 bytes long."""
+    """Pings in the wire format of the Mainline DHT (BEP 5), 56 and 47 bytes long."""
 
     max_bytes = 1500
 
@@ -57,7 +57,7 @@ class KrpcCodec:
 
 
 class Echo:
-    """Answers each ping, and asks again as soon as an answer comes."""
+    """A protocol that answers each ping and sends a new ping after each reply."""
 
     codec: Any = KrpcCodec()
     carrier = "datagram"
@@ -70,7 +70,7 @@ class Echo:
 
     @staticmethod
     def choose_id(rng: random.Random, address: Address, config: Settings) -> int:
-        """Return any id."""
+        """Return a random id."""
         return rng.getrandbits(160)
 
     def ask(self, to: Address) -> None:
@@ -78,7 +78,7 @@ class Echo:
         self.ctx.send(to, Ping(b"aaaa", self.sender))
 
     def receive(self, sender: Address, message: Ping | Pong) -> None:
-        """Answer, or ask again."""
+        """Reply to a ping, or send a new ping after a pong."""
         if message.__class__ is Ping:
             self.ctx.send(sender, Pong(message.tid, self.sender))
         else:
@@ -86,7 +86,7 @@ class Echo:
             self.ctx.send(sender, Ping(message.tid, self.sender))
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
-        """Do nothing: everyone is asked directly."""
+        """Do nothing: peers are addressed directly."""
         operation: Operation[None] = Operation("bootstrap")
         operation.finish(None)
         return operation
@@ -96,7 +96,7 @@ class Echo:
         return self.bootstrap(())
 
     def neighbors(self) -> Iterable[Edge]:
-        """Know nobody."""
+        """Return no neighbors."""
         return ()
 
     def inspect(self) -> dict[str, Any]:
@@ -104,17 +104,17 @@ class Echo:
         return {"answers": self.answers}
 
     def save(self) -> bytes:
-        """Keep nothing."""
+        """Return an empty state."""
         return b""
 
     def restore(self, saved: bytes) -> None:
-        """Take nothing up."""
+        """Ignore the saved state."""
 
     def stop(self) -> None:
-        """Say nothing."""
+        """Stop without sending anything."""
 
 
 class TypedEcho(Echo):
-    """The same with msgpack messages, the codec of protocols without a wire."""
+    """`Echo` with msgpack, the codec of protocols without a specified wire format."""
 
     codec = MsgpackCodec(Ping, Pong)

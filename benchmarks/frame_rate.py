@@ -31,7 +31,7 @@ with watch(Overlay(1000), where="browser", show=False) as view:
 
 
 def measure(browser: Any, python: str, checkout: Path) -> tuple[float, float]:
-    """Return frames a second, and milliseconds of processor time per frame."""
+    """Return frames per second, and milliseconds of CPU time per frame."""
     pipe, command = subprocess.PIPE, [python, "-B", "-c", SERVE]
     with (
         subprocess.Popen(command, cwd=checkout, stdin=pipe, stdout=pipe) as server,

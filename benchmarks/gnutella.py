@@ -1,8 +1,8 @@
-"""Gnutella: how much one core forwards, floods in virtual time, and idle servents.
+"""Gnutella: forwarding rate of one core, floods in virtual time, and idle servents.
 
-*Forwarding* is one servent between two raw sockets of another process: one asks, the
-other must get every question. It is reported as descriptors for a second of the
-servent's own CPU time, so a machine with other work to do reports the same.
+*Forwarding* uses one servent between two raw sockets of another process: one sends
+queries, and the other must receive them all. It is reported as descriptors per second
+of the servent's CPU time, so other load on the machine does not affect it.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ REPEATS = 3
 SOAK = 1_000_000
 CROWD = 10_000
 OPEN_AT_ONCE = 500
-"""Connections of a crowd that its own process holds."""
+"""Maximum connections that the crowd benchmark keeps open at once."""
 
 
 def forward(_: argparse.Namespace) -> None:
-    """Measure what one servent forwards."""
+    """Measure the forwarding rate of one servent."""
     rates = []
     for _repeat in range(REPEATS):
         cpu_s, wall_s, memory_mb = _forwarded(QUERIES)
@@ -61,7 +61,7 @@ def forward(_: argparse.Namespace) -> None:
 
 
 def soak(_: argparse.Namespace) -> None:
-    """Measure the memory of a servent that a million messages pass."""
+    """Measure a servent's memory growth while it forwards a million messages."""
     _, _, (before_mb, after_mb) = _forwarded(SOAK)
     grown_mb = after_mb - before_mb
     line({"bench": "gnutella_soak", "messages": SOAK, "grown_mb": round(grown_mb, 1)})
@@ -88,7 +88,7 @@ def crowd(_: argparse.Namespace) -> None:
             waiting.append(_connected(port, "127.0.0.2"))
             if len(waiting) > OPEN_AT_ONCE:
                 waiting.popleft().close()
-        _linked(port, "127.0.0.3").close()  # others are served all the same
+        _linked(port, "127.0.0.3").close()  # other hosts are still served
         cpu_s, after_mb = _spent(child)
         child.stdin.close()
         for one in waiting:
@@ -137,7 +137,7 @@ def idle(_: argparse.Namespace) -> None:
         Gnutella, nodes=nodes, processes=4, seed=7, topology=graph, grow=False,
         progress="none",
     ) as cluster:  # fmt: skip
-        cluster.advance(15)  # what joining has left behind
+        cluster.advance(15)  # let the traffic from joining die down
         links = sum(1 for _ in cluster.graph().edges) // 2
         before_s = _children_cpu_s()
         cluster.advance(seconds)
@@ -157,7 +157,7 @@ def _queries(cluster: Any) -> int:
 
 
 def _forwarded(count: int) -> tuple[float, float, tuple[float, float]]:
-    """Have a servent forward questions; return CPU and wall seconds, and memory."""
+    """Have a servent forward queries; return CPU and wall seconds, and memory."""
     command = [sys.executable, "-m", "benchmarks.gnutella", "--servent"]
     with subprocess.Popen(
         command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
@@ -179,7 +179,7 @@ def _forwarded(count: int) -> tuple[float, float, tuple[float, float]]:
 def _ask(
     child: Any, asker: socket.socket, hearer: socket.socket, run: int, count: int
 ) -> tuple[float, float]:
-    """Send questions until all are heard; return the servent's CPU time and memory."""
+    """Send queries, wait for them all, and return the servent's CPU time and memory."""
     encode = Gnutella.codec.encode
     query = encode(m.Query(guid=bytes(16), ttl=3, text="lecture small world graphs"))
     data = b"".join(
@@ -207,7 +207,7 @@ def _connected(port: int, host: str) -> socket.socket:
 
 
 def _linked(port: int, host: str) -> socket.socket:
-    """Return a socket with its handshake behind it."""
+    """Return a socket that has completed the Gnutella handshake."""
     peer = _connected(port, host)
     peer.sendall(b"GNUTELLA CONNECT/0.6\r\nUser-Agent: benchmark\r\n\r\n")
     said = b""
@@ -219,7 +219,7 @@ def _linked(port: int, host: str) -> socket.socket:
 
 
 def _servent() -> None:
-    """Be the servent between the two sockets."""
+    """Run the servent that sits between the two sockets."""
 
     async def serve() -> None:
         async with Network(seed=7) as network:
@@ -233,7 +233,7 @@ def _servent() -> None:
 
 
 def _children_cpu_s() -> float:
-    """Return the CPU time of every process below this one."""
+    """Return the CPU time of all descendants of this process."""
     parents: dict[int, int] = {}
     spent: dict[int, int] = {}
     for name in os.listdir("/proc"):
@@ -263,7 +263,7 @@ BENCHES = {
 
 
 def main() -> None:
-    """Run all, or those named."""
+    """Run all or the named benchmarks."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("names", nargs="*", choices=[*BENCHES, []], metavar="NAME")
     parser.add_argument("--servent", action="store_true", help=argparse.SUPPRESS)
