@@ -1,9 +1,9 @@
-"""Oracles: what must hold of an overlay, by brute force over all that is there.
+"""Oracles: check the invariants of an overlay by brute force over its global state.
 
-They see every node at once, as no node can, and compare. They take anything that has
-snapshots and nodes with verbs: a cluster on either carrier, in a cell, a test or a
-grader. A `Verdict` is true, or shows its first counter-example, or says that there was
-nothing to examine.
+They see all nodes at once, which no single node can. They accept anything with
+snapshots and callable nodes: a real or virtual cluster, in a notebook, a test or a
+grader. A `Verdict` is true, or shows its first counterexample, or says that there was
+nothing to check.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ __all__ = [
 ]
 
 ID_BITS = 160
-"""Width of the random keys that are looked up, unless the nodes say another."""
+"""Width of the random lookup keys, unless the nodes specify another."""
 
 NOBODY = "No node is alive."
 
@@ -66,7 +66,7 @@ class Watched(Protocol):
     def __len__(self) -> int: ...
 
     def __getitem__(self, index: int, /) -> Any:
-        """Return the node at this place, whose verbs block until they have a result."""
+        """Return the node at an index; its methods block until they have a result."""
         ...
 
 
@@ -84,7 +84,7 @@ def k_closest(
     cluster : Cluster
         Its nodes must have a method ``lookup(key)``.
     keys : iterable of int, optional
-        What to look up, one lookup a key; random keys if not given.
+        The keys to look up, once each; random keys if not given.
     lookups : int
         How many random keys, each from a random alive node.
     k : int, optional
@@ -155,7 +155,7 @@ def table_size(
     Parameters
     ----------
     tolerance : float
-        How far the mean may be from the ideal one, as a share of it.
+        The allowed relative deviation of the mean size from the ideal mean.
 
     Notes
     -----
@@ -295,7 +295,7 @@ def _k_of(cluster: Watched, index: int) -> int:
 
 
 def _random_keys(seed: int, count: int) -> list[int]:
-    """Return keys that a seed decides; a hash is as even as a generator here."""
+    """Return deterministic keys for a seed; a hash is as uniform as a PRNG here."""
     digests = (_digest(f"{seed}/key/{number}") for number in range(count))
     return [digest >> (256 - ID_BITS) for digest in digests]
 
@@ -308,7 +308,7 @@ def _digest(name: str) -> int:
     return int.from_bytes(hashlib.sha256(name.encode()).digest(), "big")
 
 
-# The rules of Kademlia's buckets, examined on one node's own account.
+# The invariants of Kademlia's buckets, checked on one node's reported state.
 #
 # Source: P. Maymounkov and D. Mazieres, "Kademlia", IPTPS 2002, sections 2.2 to 2.4.
 

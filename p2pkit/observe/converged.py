@@ -1,12 +1,13 @@
-"""Has the overlay converged? And if not: which nodes lack what.
+"""Check whether an overlay has converged, and report what each node lacks.
 
-For XOR buckets the rule is the one that makes lookups exact. The ids that share
-exactly p leading bits with a node's own form one branch of the id tree beside the
-node's path. A node that knows min(k, size) alive nodes of every such branch can
-always name a contact nearer to any target, or k of the nearest branch.
-For membership the rule is that everybody lists everybody. On a ring each place needs
-its true neighbors, see ``ring.py``. For any other overlay it is that all alive nodes
-hang together.
+For XOR buckets the rule is the one that makes lookups exact. The ids that share exactly
+p leading bits with a node's own form one subtree next to the node's path in the id
+tree. A node that knows min(k, size) live nodes of every such subtree can always return
+a contact closer to any target, or k from the closest subtree.
+
+For membership, every node must list every other. On a ring, each position needs its
+true neighbors; see ``ring.py``. For any other overlay, the live nodes must form one
+connected component.
 
 Pure Python, and about a second for 10,000 nodes with 90 contacts each.
 """
@@ -24,24 +25,23 @@ BUCKET = "bucket"
 """Kind of the edges that come from a table of XOR buckets."""
 
 MEMBER = "member"
-"""Kind of the edges that come from a list of everybody."""
+"""Kind of the edges that come from a full membership list."""
 
 
 def missing(snapshot: Snapshot, k: int = 8) -> list[str]:
-    """Return a sentence for each node that lacks something; none if converged.
+    """Return a message for each node that lacks neighbors; empty if converged.
 
-    `snapshot`: the overlay as it was. `k`: contacts a bucket holds; matters for XOR
-    buckets alone.
+    `k` is the bucket capacity, and applies only to XOR buckets.
     """
     return list(gaps(snapshot, k).values())
 
 
 def gaps(snapshot: Snapshot, k: int = 8, id_bits: int = 0) -> dict[str, str]:
-    """Return what each alive node lacks: its name and a sentence.
+    """Return a message on what each live node lacks, by node name.
 
-    A caller can ask these nodes to `maintain()` and look again. Dead and paused
-    nodes are neither examined nor expected to be known. Where ids are known to have
-    `id_bits`, places on a ring need the true fingers as well.
+    A caller can ask these nodes to `maintain()` and check again. Dead and paused nodes
+    are neither checked nor expected to be known. If `id_bits` is given, ring positions
+    also need the correct fingers.
     """
     nodes = snapshot.alive
     if len(nodes) < 2:
@@ -105,10 +105,7 @@ def _known_by_distance(node: NodeSnapshot, alive: frozenset[int]) -> dict[int, i
 
 
 def islands(nodes: Sequence[NodeSnapshot]) -> dict[str, str]:
-    """Return the nodes that do not hang together with the largest group.
-
-    Two nodes hang together if a chain of edges, in whichever direction, joins them.
-    """
+    """Return the nodes outside the largest weakly connected component."""
     groups = sorted(_groups(nodes), key=len, reverse=True)
     if len(groups) < 2:
         return {}
@@ -139,7 +136,7 @@ def _member_gaps(nodes: Sequence[NodeSnapshot], k: int, _: int) -> dict[str, str
 
 
 def _groups(nodes: Sequence[NodeSnapshot]) -> list[list[NodeSnapshot]]:
-    """Split alive nodes into groups that are linked, in whichever direction."""
+    """Split live nodes into weakly connected components."""
     by_address: dict[Address, int] = {node.address: i for i, node in enumerate(nodes)}
     root = list(range(len(nodes)))
 
@@ -165,4 +162,4 @@ RULES: dict[str, Callable[[Sequence[NodeSnapshot], int, int], dict[str, str]]] =
     MEMBER: _member_gaps,
     SUCCESSOR: ring_gaps,
 }
-"""What converged means for an overlay with edges of a kind; the first that is there."""
+"""The convergence rule for each edge kind; the first kind in the overlay applies."""

@@ -1,8 +1,8 @@
-"""Epidemics: what became of a rumor, from events and counters.
+"""Statistics on the spread of a rumor, computed from events and counters.
 
-Works for every protocol whose nodes report whom they heard a rumor from. Messages are
-counted by class, so the caller names those that carry rumors, and what was sent before
-it began is taken off.
+Works for every protocol whose nodes report which peer they received a rumor from.
+Messages are counted by class, so the caller names those that carry rumors; messages
+sent before the rumor began are subtracted.
 """
 
 from __future__ import annotations
@@ -14,24 +14,24 @@ from typing import Any, NamedTuple
 from p2pkit.core import Address, Counters, Event, Heard, Record
 from p2pkit.observe.verdict import Verdict
 
-# Spread: who heard of what, from whom and after how many hops, in any protocol.
+# Dissemination in any protocol: which node received what, from whom, at which hop.
 #
-# Protocols report it as `core.Heard`. An event of your own will do as well, if it has a
-# field `sender`, None where the news began: its first field of bytes says of what.
+# Protocols report it as `core.Heard`. A custom event also works if it has a field
+# `sender`, None at the origin; its first bytes field identifies the item.
 
 
 class Hearing(NamedTuple):
-    """One node heard of something."""
+    """One node's receipt of a disseminated item, such as a rumor."""
 
     at_s: float  # when, in seconds of the run
     node: str  # its name
-    sender: Any  # who told it; None where the news began
-    hops: int  # links that the news had crossed; 0 if the event does not say
+    sender: Any  # the peer that sent it; None at the origin
+    hops: int  # links that the item had crossed; 0 if the event does not say
     kind: str  # the class of the event
 
 
 def heard_in(event: Event) -> Heard | None:
-    """Return what an event says of the spread of something; None if it is no such."""
+    """Interpret an event as a `Heard`; return None if it does not report a receipt."""
     if isinstance(event, Heard):
         return event
     if not hasattr(event, "sender"):
@@ -46,12 +46,12 @@ def heard_in(event: Event) -> Heard | None:
 def hearings(
     trace: Iterable[Record], what: Any, kind: type[Event] | None = None
 ) -> list[Hearing]:
-    """Return who heard of something, in order of time, a node as often as it says so.
+    """Return all receipts of an item in time order, including repeated ones.
 
-    `trace`: the records of the run. Hosts report in batches, so a child may stand
-    before its parent; where both are of one moment, fewer hops come first. `what`: its
-    id. `kind`: the events that count. If not given, those of the class that told of it
-    first: the hits to a question, which bear its id, are no hearings of the question.
+    `trace`: the records of the run. Hosts report in batches, so a child may precede its
+    parent; at equal times, fewer hops come first. `what`: the item's id. `kind`: the
+    event class to count; by default that of the earliest matching event, so that query
+    hits, which carry the query's id, do not count as receipts of the query.
     """
     found = [
         (record.at_s, heard.hops, record, heard)
@@ -69,7 +69,7 @@ def hearings(
 
 
 def first_heard(trace: Iterable[Record], what: Any) -> dict[str, Hearing]:
-    """Return how each node first heard of something, by its name, in order of time."""
+    """Return each node's first receipt of an item, by node name, in time order."""
     found: dict[str, Hearing] = {}
     for one in hearings(trace, what):
         found.setdefault(one.node, one)
@@ -88,25 +88,25 @@ __all__ = [
 ]
 
 CARRYING = ("Tell",)
-"""Classes of the messages that carry a rumor, in rumor mongering and its twin."""
+"""Message classes that carry a rumor, in rumor mongering and its counterpart."""
 
 EARLY = 1e-6
-"""Share of a round by which a round may seem to begin early, as seconds are rounded."""
+"""Tolerance at round boundaries for rounded timestamps, as a fraction of a round."""
 
 
 @dataclass(frozen=True)
 class Epidemic:
     """How far one rumor got, how fast, and what it cost."""
 
-    sites: int  # nodes that should hear of it, the one where it began among them
+    sites: int  # nodes that should receive it, including the origin
     heard: int  # those of them that did
     tells: int  # messages that carried a rumor
-    messages: int  # all messages, questions and answers too
+    messages: int  # all messages, including requests and responses
     last_rounds: int  # rounds until the last of them heard it (t_last of Demers et al.)
-    # Rounds until one heard it, averaged over those that did, the first with 0
+    # Mean rounds until a node heard it, over those that did; the origin counts as 0
     mean_rounds: float
     last_s: float  # seconds until the last one heard it
-    most_hops: int  # the longest way it took
+    most_hops: int  # the length of the longest path it took
 
     @property
     def coverage(self) -> float:
@@ -120,19 +120,19 @@ class Epidemic:
 
     @property
     def traffic(self) -> float:
-        """Tellings per site (m of Demers et al.)."""
+        """Rumor messages per site (m of Demers et al.)."""
         return self.tells / self.sites
 
     @property
     def duplicates(self) -> int:
-        """Tellings that were news to nobody, those that were lost among them."""
+        """Rumor messages that informed no new node, including lost ones."""
         return self.tells - max(self.heard - 1, 0)
 
     @property
     def redundancy(self) -> float:
-        """Relative message redundancy: tellings beyond the one that each needs.
+        """Relative message redundancy: extra rumor messages per informed node.
 
-        0 is a tree; not a number where nobody was told.
+        0 for a spanning tree; NaN if only the origin has the rumor.
         """
         return self.tells / (self.heard - 1) - 1 if self.heard > 1 else float("nan")
 
@@ -140,7 +140,7 @@ class Epidemic:
 def tellers(
     trace: Iterable[Record], rumor: bytes, names: dict[Address, str]
 ) -> dict[str, str | None]:
-    """Return who told each node first: a tree, whose root has None."""
+    """Return each node's parent in the dissemination tree; None for the origin."""
     return {
         node: None if one.sender is None else names.get(tuple(one.sender))
         for node, one in first_heard(trace, rumor).items()
@@ -213,9 +213,9 @@ def covered(cluster: Any, rumor: bytes) -> Verdict:
 
 
 def same_data(cluster: Any, table: str = "data") -> Verdict:
-    """Whether all alive nodes hold the same: one table that `inspect` names.
+    """Check that all live nodes hold the same data in one table of `inspect`.
 
-    The node that differs first, and the keys it differs in, are the evidence.
+    The evidence is the first node that differs, and the keys in which it differs.
     """
     nodes = cluster.snapshot(details=True).alive
     tables = {node.name: (node.details or {})[table] for node in nodes}

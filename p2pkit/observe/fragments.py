@@ -1,4 +1,4 @@
-"""Where the fragments of a `Storage` cluster lie, as its nodes report it."""
+"""The placement of fragments in a `Storage` cluster, as its nodes report it."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def placement(cluster: Any) -> dict[Id, dict[str, int]]:
 
 
 def fragments_left(cluster: Any, without: Container[str] = ()) -> Counter[Id]:
-    """Count each value's copies or different fragments, leaving some nodes out."""
+    """Count each value's replicas or distinct fragments on nodes not in `without`."""
     left = Counter[Id]()
     for key, holders in placement(cluster).items():
         indices = [index for name, index in holders.items() if name not in without]

@@ -1,8 +1,8 @@
-"""Frames: what changed in an overlay since the frame before, as plain data.
+"""Frames: the changes in an overlay since the previous frame, as plain data.
 
-A cluster makes them, pictures fold them. `Scene` is the fold: whoever applies all
-frames of a feed, in order, holds the overlay as it is now. `merged` makes one frame of
-two, for a reader who is slow. Everything here can be written as JSON by msgspec.
+A cluster produces frames, and views apply them. Applying all frames of a feed in order
+to a `Scene` gives the current overlay. `merged` combines two frames into one, for a
+slow consumer. Everything here can be serialized to JSON by msgspec.
 """
 
 from __future__ import annotations
@@ -18,52 +18,51 @@ from p2pkit.core import Address, Codec, RemoteProtocolError, Sighting
 from p2pkit.observe.meters import Meter
 
 State = Literal["alive", "paused", "dead", "foreign"]
-"""What a node is doing; ``foreign`` is a peer that is none of the cluster's nodes."""
+"""A node's lifecycle state; ``foreign`` is an external peer, outside the cluster."""
 
 Link = tuple[str, str, str]
-"""An edge of the overlay: name of who knows, name of who is known, and in which role,
+"""An overlay edge: the name of a node, the name of its neighbor, and the edge's kind,
 such as ``bucket``, ``successor``, ``active`` or ``stream``."""
 
 Fields = tuple[tuple[str, str], ...]
 """The fields of a message: the name of each, and its value as text."""
 
 MAX_GONE = 1_000
-"""Names of foreign peers that a merged frame takes out."""
+"""Maximum number of removed external peers that a merged frame lists."""
 
 MAX_BLOCKS = 500
-"""Blocks of a chain that are kept; the oldest go first."""
+"""Maximum number of blocks kept; the oldest are evicted first."""
 
 MAX_NOTES = 1_000
-"""Notes that a scene, or a merged frame, keeps; the oldest go first."""
+"""Maximum notes in a scene or a merged frame; the oldest are evicted first."""
 
 
 class NodeFrame(msgspec.Struct, frozen=True):
-    """One node as it is now."""
+    """The current state of one node."""
 
-    name: str  # such as ``n07``; of a foreign peer ``HOST:PORT``
+    name: str  # such as ``n07``; ``HOST:PORT`` for an external peer
     id: int  # its node id. JavaScript numbers hold 53 bits of it
     address: Address  # where it listens
-    state: State  # what it is doing
-    # What it is to others, where its ``inspect()["role"]`` says one, such as ``leaf``;
-    # empty elsewhere
+    state: State  # its lifecycle state
+    # Its role from ``inspect()["role"]``, such as ``leaf``; empty if it has none
     role: str = ""
-    # Totals since the node began: ``sent`` and ``received`` (messages), ``sent_bytes``
-    # and ``received_bytes`` (payload). And ``degree``, its neighbors now. Empty for a
-    # foreign peer
+    # Totals since the node started: ``sent`` and ``received`` (messages),
+    # ``sent_bytes`` and ``received_bytes`` (payload); and ``degree``, its current
+    # number of neighbors. Empty for an external peer
     quantities: dict[str, float] = {}
 
 
 class Holding(msgspec.Struct, frozen=True, array_like=True):
-    """What a node has of a shared file or a live show, as its ``inspect()`` tells."""
+    """A node's download progress for a file or live stream, from its ``inspect()``."""
 
-    map: str  # a letter for each stretch of pieces, from ``·`` over ``░▒▓`` to ``█``
+    map: str  # one character per range of pieces, from ``·`` through ``░▒▓`` to ``█``
     pieces: int  # how many it has
     count: int  # how many there are
     bars: dict[str, float] = {}  # seconds by name, which are drawn in place of a map
 
     @classmethod
     def of(cls, inside: Mapping[str, Any]) -> Self | None:
-        """Return what stands in a node's details; None if it shares no file."""
+        """Extract the holding from a node's details; None if it shares no file."""
         match inside:
             case {"map": str() as map_, "pieces": int() as has, "count": int() as all_}:
                 return cls(map_, has, all_)
@@ -73,13 +72,13 @@ class Holding(msgspec.Struct, frozen=True, array_like=True):
 
 
 class BlockFrame(msgspec.Struct, frozen=True):
-    """One block in the tree of all that any node has, see ``blocks.py``."""
+    """One block in the network-wide block tree; see ``blocks.py``."""
 
     parent: str
     height: int
     lane: int  # the row in which its branch is drawn
     number: int  # in order of appearance; chooses its color
-    first: str  # the node that told of it first
+    first: str  # the node that reported it first
 
 
 def _latest(blocks: dict[str, BlockFrame]) -> dict[str, BlockFrame]:
@@ -87,15 +86,15 @@ def _latest(blocks: dict[str, BlockFrame]) -> dict[str, BlockFrame]:
 
 
 class Mark(msgspec.Struct, frozen=True, gc=False):
-    """Something that passes from one node to another and is gone."""
+    """A transient arrow from one node to another, such as a message in flight."""
 
-    # A message on its way; a request of an operation; news that a node has from
-    # another, as an event says
+    # A message in flight, a request of an operation, or an event that reports a receipt
+    # from a peer
     kind: Literal["message", "step", "told"]
     # Names of the two nodes
     source: str
     target: str
-    label: str  # the message's class, the operation's verb, or the event's class
+    label: str  # the message's class, the operation's method, or the event's class
     at_s: float  # when it began, in seconds of the run
     took_s: float = 0.0  # how long it took; 0 if not known
     size_bytes: int = 0  # the message's payload; 0 for the others
@@ -105,42 +104,42 @@ class Mark(msgspec.Struct, frozen=True, gc=False):
 
 
 class Note(msgspec.Struct, frozen=True):
-    """Something that happened to the run: a bar or a line on its time axis."""
+    """An event of the run, shown as a bar or a line on its timeline."""
 
     at_s: float  # when it began, in seconds of the run
     text: str  # what it is, such as ``partition`` or ``n05 killed``
-    # When it ended: `at_s` if it was over at once, None while it holds. When it ends
-    # the note is told again with the same `at_s` and `text`.
+    # When it ended: `at_s` if it was instantaneous, None while it lasts. When it ends,
+    # the note is published again with the same `at_s` and `text`.
     until_s: float | None = None
-    # Of a partition its groups, by name; of a cut or slow link its two ends, one each
+    # A partition's groups of node names; for a cut or slow link, one group per end
     groups: tuple[tuple[str, ...], ...] = ()
     latency_s: float | None = None  # of a slow link
 
 
 class Frame(msgspec.Struct, frozen=True, kw_only=True):
-    """What changed since the frame before."""
+    """The changes since the previous frame."""
 
     # Grows from frame to frame; numbers are missing where frames were merged
     number: int
     at_s: float  # when the change was complete, in seconds of the run
     nodes: tuple[NodeFrame, ...] = ()  # nodes that are new or changed
-    # Foreign peers that no node knows any more; a node of ours stays when it dies
+    # External peers that no node knows any more; a cluster node stays when it dies
     gone: tuple[str, ...] = ()
-    # Edges that were not there before, and those that were and are no more
+    # Edges that were added, and edges that were removed
     linked: tuple[Link, ...] = ()
     unlinked: tuple[Link, ...] = ()
-    marks: tuple[Mark, ...] = ()  # what passed between nodes; of messages a sample
+    marks: tuple[Mark, ...] = ()  # traffic between nodes; messages are sampled
     notes: tuple[Note, ...] = ()  # notes that began or ended
     holdings: dict[str, Holding] = {}  # by node, those that are new or changed
     blocks: dict[str, BlockFrame] = {}  # by hash, those that are new
-    tips: dict[str, str] = {}  # by node, the blocks to which some have moved
-    # Messages sent since the frame before that are not among `marks`; exact
+    tips: dict[str, str] = {}  # the new chain tip of each node whose tip changed
+    # Exact number of messages since the previous frame that `marks` omits
     let_go: int = 0
     meters: tuple[Meter, ...] | None = None  # all of them, if one has changed
 
     @property
     def items(self) -> int:
-        """How much it holds, for bounds: one, and one for each thing inside."""
+        """The frame's size for memory limits: one, plus one per element."""
         parts = (
             self.nodes, self.gone, self.linked, self.unlinked, self.marks, self.notes,
             self.holdings, self.blocks, self.tips, self.meters or (),
@@ -149,14 +148,13 @@ class Frame(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Scene:
-    """The overlay at one moment: all frames up to it, folded.
+    """The overlay at one moment: the result of applying all frames up to it.
 
-    `nodes`: every node by name, foreign peers too. `edges`: the edges, as an ordered
-    set. `notes`: the notes so far by begin and text, the latest `MAX_NOTES` of them.
-    `holdings`: what nodes have of a file, by name, where they share one.
-    `blocks`, `tips`: the tree of a chain by hash, and where in it each node is.
-    `meters`: those of an attack, if there is one.
-    `number`: number of the last frame; 0 before the first. `at_s`: when that was, in
+    `nodes`: every node by name, including external peers. `edges`: an ordered set.
+    `notes`: the latest `MAX_NOTES` notes, by start time and text. `holdings`: the
+    download progress of nodes that share a file, by name. `blocks`, `tips`: the block
+    tree by hash, and each node's chain tip. `meters`: those of an attack, if any.
+    `number`: the last frame's number; 0 before the first. `at_s`: that frame's time, in
     seconds of the run.
     """
 
@@ -171,7 +169,7 @@ class Scene:
         self.number, self.at_s = 0, 0.0
 
     def apply(self, frame: Frame) -> None:
-        """Take in the next frame."""
+        """Apply the next frame."""
         self.number, self.at_s = frame.number, frame.at_s
         self.nodes.update((one.name, one) for one in frame.nodes)
         for name in frame.gone:
@@ -190,7 +188,7 @@ class Scene:
             del self.notes[next(iter(self.notes))]
 
     def copy(self) -> Scene:
-        """Return a scene of its own with the same content."""
+        """Return an independent copy of the scene."""
         twin = Scene()
         twin.nodes, twin.edges = dict(self.nodes), dict(self.edges)
         twin.notes, twin.holdings = dict(self.notes), dict(self.holdings)
@@ -199,7 +197,7 @@ class Scene:
         return twin
 
     def frame(self) -> Frame:
-        """Return the whole scene as one frame, for whoever begins with it."""
+        """Return the whole scene as one frame, to initialize a new consumer."""
         return Frame(
             number=self.number,
             at_s=self.at_s,
@@ -234,14 +232,14 @@ class Scene:
 
 
 def merged(older: Frame, newer: Frame, most_marks: int) -> Frame:
-    """Return one frame that has the effect of two.
+    """Return one frame with the combined effect of two consecutive frames.
 
-    What came with the older and went with the newer is in neither part, so a frame of
-    many does not grow beyond what there is. Of foreign peers that went, the latest
-    `MAX_GONE` are told.
+    An edge that `older` adds and `newer` removes cancels out, so repeated merging does
+    not grow beyond the size of the overlay. Only the latest `MAX_GONE` removed external
+    peers are listed.
 
-    `older`, `newer`: two frames in order. `most_marks`: marks kept at most, the latest;
-    messages that go are counted in `let_go`.
+    At most the latest `most_marks` marks are kept; dropped messages are counted in
+    `let_go`.
     """
     nodes = {one.name: one for one in older.nodes + newer.nodes}
     for name in newer.gone:
@@ -274,7 +272,7 @@ def merged(older: Frame, newer: Frame, most_marks: int) -> Frame:
 def _change(
     grows: dict[Link, None], shrinks: dict[Link, None], edges: Iterable[Link]
 ) -> None:
-    """Let edges change sides: one that was on the other is then on neither."""
+    """Add edges to `grows`, except that one found in `shrinks` is removed there."""
     for edge in edges:
         if edge in shrinks:
             del shrinks[edge]
@@ -282,19 +280,19 @@ def _change(
             grows[edge] = None
 
 
-# Film: the frames of a run so far, bounded, to look back at.
+# Film: a bounded history of a run's frames, for rewinding.
 
 LIMIT_ITEMS = 150_000
-"""What a film keeps if not said: 4 changes at once, 20 times a second, half an hour."""
+"""Default film size: 4 changes per frame, 20 frames per second, half an hour."""
 
 
 class Film:
-    """A scene, and the frames since: what happened can be seen again.
+    """An initial scene and the frames since, from which past scenes can be rebuilt.
 
-    Beyond its limit the oldest frames fold into the scene it begins with, so its span
-    becomes shorter and no moment inside it is wrong. May be used by several threads.
+    Beyond its limit the oldest frames are applied to the initial scene, so its span
+    shrinks but every moment within it stays exact. Thread-safe.
 
-    `limit_items`: how much is kept at most, in `Frame.items`; at least 1.
+    `limit_items`: the maximum total size, in `Frame.items`; at least 1.
 
     Examples
     --------
@@ -319,7 +317,7 @@ class Film:
         self._lock = threading.Lock()
 
     def append(self, frame: Frame) -> None:
-        """Add the next frame; the first one is the scene to begin with."""
+        """Add the next frame; the first one sets the initial scene."""
         with self._lock:
             is_first = self._last.number == 0
             self._last.apply(frame)
@@ -336,7 +334,7 @@ class Film:
     def scene(self, at_s: float | None = None) -> Scene:
         """Return the overlay as it was at a time, or as it is after the last frame.
 
-        A time before the span gives its begin. Costs some 0.1 us an item.
+        A time before the span gives the initial scene. Costs about 0.1 us per item.
         """
         with self._lock:
             if at_s is None or at_s >= self._last.at_s:
@@ -349,7 +347,7 @@ class Film:
             return scene
 
     def span(self) -> tuple[float, float]:
-        """Return the first and the last moment that can be seen, in seconds."""
+        """Return the first and the last time that the film covers, in seconds."""
         with self._lock:
             return self._base.at_s, self._last.at_s
 
@@ -362,32 +360,31 @@ class Film:
         return len(self._frames)
 
 
-# Flights: messages as both ends saw them, paired.
+# Flights: each message's send and receive observations, paired.
 
 SKEW_S = 0.005
-"""How much two processes' clocks may differ: a message may seem heard before it was
-sent."""
+"""Maximum clock skew between processes, by which a receipt may precede its send."""
 
 SHOWN_BYTES = 24
-"""Bytes of a field that `decoded` writes out."""
+"""Maximum bytes of a field that `decoded` shows."""
 
 SHOWN_ITEMS = 8
-"""Items of a sequence that `decoded` writes out."""
+"""Maximum items of a sequence that `decoded` shows."""
 
 
 class Flight(msgspec.Struct, frozen=True):
     """One message, from one node to another."""
 
-    # When each end saw it, in seconds of the run; None if that end did not: it is still
-    # on its way, was lost, arrived twice, or is none of ours
+    # Send and receive times, in seconds of the run; None if unobserved, because the
+    # message is in flight, lost or duplicated, or that end is an external peer
     sent_s: float | None
     heard_s: float | None
-    # Names of the nodes; ``HOST:PORT`` of a foreign peer
+    # Names of the nodes; ``HOST:PORT`` for an external peer
     source: str
     target: str
-    kind: str  # name of the message's class; empty if nobody decoded it
+    kind: str  # name of the message's class; empty if it was not decoded
     data: bytes  # the payload as it was on the wire
-    # Why it got lost or was refused; empty if it was not, as far as is known
+    # Why it was dropped or rejected; empty if it is not known to have been
     lost: str = ""
 
     @property
@@ -399,25 +396,25 @@ class Flight(msgspec.Struct, frozen=True):
 def pair(
     sightings: Iterable[Sighting], name_of: Callable[[Address], str]
 ) -> list[Flight]:
-    """Return the flights behind what single ends saw, in order of time.
+    """Pair send and receive observations into flights, in time order.
 
-    `sightings`: from any number of nodes, in any order; those of one node in the order
-    of seeing. `name_of`: gives the name of the node at an address.
+    `sightings`: from any number of nodes, interleaved in any order, but each node's in
+    the order observed. `name_of`: returns the name of the node at an address.
 
     Notes
     -----
-    Equal payloads between the same two nodes, as resent requests have, are paired in
-    order: the first to arrive with the first that was sent and not dropped at once.
+    Equal payloads between the same two nodes, such as retransmitted requests, are
+    paired in order: the first to arrive with the first sent and not dropped at once.
     """
     pairing = _Pairing(name_of)
-    # What is lost at its sender follows its sending at once; the sort is stable.
+    # A drop at the sender directly follows its send; the stable sort keeps that.
     for one in sorted(sightings, key=lambda one: one.at_s):
         pairing.take(one)
     return sorted(map(_flight, pairing.drafts), key=lambda one: one.at_s)
 
 
 class _Draft:
-    """A flight that is being put together."""
+    """A mutable flight under construction."""
 
     def __init__(self, source: str, target: str, sighting: Sighting) -> None:
         self.source, self.target = source, target
@@ -431,18 +428,18 @@ _Key = tuple[str, str, bytes]
 
 
 class _Pairing:
-    """Takes sightings in order of time, and finds those of the same message."""
+    """Consumes sightings in time order, and matches those of the same message."""
 
     def __init__(self, name_of: Callable[[Address], str]) -> None:
         self._name_of = name_of
         self.drafts: list[_Draft] = []
         self._flying: dict[_Key, deque[_Draft]] = {}
-        self._landed: dict[_Key, deque[_Draft]] = {}  # heard, and not seen being sent
-        self._heard: dict[_Key, _Draft] = {}  # the last one heard
+        self._landed: dict[_Key, deque[_Draft]] = {}  # received, send not seen yet
+        self._heard: dict[_Key, _Draft] = {}  # the last one received
         self._arrived: dict[tuple[str, str, int], _Draft] = {}  # by payload object
 
     def take(self, sighting: Sighting) -> None:
-        """Take the next sighting."""
+        """Process the next sighting."""
         peer = self._name_of(sighting.peer)
         out: _Key = (sighting.node, peer, sighting.data)
         back: _Key = (peer, sighting.node, sighting.data)
@@ -506,9 +503,9 @@ def _flight(draft: _Draft) -> Flight:
 
 
 def decoded(flight: Flight | Sighting, codec: Codec) -> str:
-    """Return what a message says, as text for people: its class, then its fields.
+    """Format a message as readable text: its class, then its fields.
 
-    What does not decode is said in a sentence; long values are cut, and say so.
+    An undecodable message gives an error text; long values are visibly truncated.
     """
     try:
         message = codec.decode(flight.data)

@@ -1,4 +1,4 @@
-"""The overlay as a graph: the one door to networkx for who knows whom."""
+"""Convert a snapshot of the overlay to a networkx graph."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ if TYPE_CHECKING:
 __all__ = ["FOREIGN", "install_line", "load", "overlay_graph"]
 
 FOREIGN = "foreign"
-"""State of a peer that is known to nodes but is none of ours, such as a client."""
+"""The state of a known peer outside the cluster, such as a third-party client."""
 
 
 def overlay_graph(snapshot: Snapshot, *, foreign: bool = True) -> Overlay:
-    """Return the graph of who knows whom.
+    """Return the directed graph of the nodes and their neighbors.
 
     Parameters
     ----------
     snapshot : Snapshot
-        The nodes as they were.
+        The state of the nodes.
     foreign : bool
-        Whether to show peers that are none of our nodes; named by their address,
+        Whether to include peers outside the cluster; they are named by address, and
         their state is ``foreign``.
 
     Returns

@@ -32,8 +32,8 @@ Claim = Callable[[Any], Verdict]
 """A property of a run."""
 
 Check = Callable[[list[Call]], tuple[list[Call], bool]]
-"""Takes the calls of one key; returns a counterexample, and whether any call was in a
-position to be one."""
+"""Takes the calls of one key; returns a counterexample, and whether any call could have
+violated the property."""
 
 
 def whole(call: Call) -> Hashable:
@@ -209,7 +209,7 @@ def _each_key(name: str, check: Check, key: Key, model: Single, untested: str) -
 
 
 def _by_key(calls: list[Call], key: Key, model: Single) -> list[list[Call]]:
-    """Split a history by key; a call that a register does not model concerns all."""
+    """Split a history by key; a call that a register does not model is in all parts."""
     if not isinstance(model, (Register, Model)):
         calls = [one for one in calls if one.outcome != "failed"]
     if key is whole:

@@ -1,4 +1,4 @@
-"""Topologies and churn traces that were measured elsewhere: files and DataFrames."""
+"""Read measured topologies and churn traces from files and DataFrames."""
 
 # ruff: noqa: EM101, EM102, TRY003
 

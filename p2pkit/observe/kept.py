@@ -1,4 +1,4 @@
-"""Kept runs: what a run folder holds, opened again, to be seen, checked and plotted."""
+"""Stored runs: load a run folder to view, check and plot the run."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ PARTS: tuple[type[msgspec.Struct], ...] = (
 
 
 class Unread(Event, frozen=True):
-    """An event of a class that is not there any more, or has changed."""
+    """A stored event whose class no longer exists or has changed."""
 
     kind: str
     fields: tuple[Any, ...]
@@ -64,7 +64,7 @@ class Kept:
     Parameters
     ----------
     folder : path
-        What a cluster was given as `run_folder`.
+        The `run_folder` of the cluster.
     max_bytes : int
         Maximum size of each file in it, 256 MiB by default.
 
@@ -73,9 +73,9 @@ class Kept:
     about : dict
         Protocol, settings, seed, rules and versions.
     trace : Trace
-        What nodes reported.
+        The events that the nodes reported.
     history : tuple of Call
-        Calls of nodes' methods; none were kept by 0.1.0.
+        Calls of nodes' methods; version 0.1.0 stored none.
 
     Raises
     ------
@@ -121,13 +121,13 @@ class Kept:
 
     @property
     def seed(self) -> int:
-        """What started every generator."""
+        """The run's random seed."""
         return int(self.about["seed"])
 
     def snapshot(self, details: bool = True) -> Snapshot:
         """Return all nodes as they were when the run ended.
 
-        Raises `ClusterError` if that was not kept.
+        Raises `ClusterError` if the final state was not stored.
         """
         if self._snapshot is None:
             reason = (
@@ -151,7 +151,7 @@ class Kept:
 
     @property
     def alive(self) -> Sequence[NodeSnapshot]:
-        """The nodes that were alive in the end."""
+        """The nodes that were alive at the end of the run."""
         return self.snapshot().alive
 
     def __len__(self) -> int:
@@ -169,7 +169,7 @@ class Kept:
 
 
 def keep_end(folder: Path, snapshot: Snapshot | None, calls: Iterable[Call]) -> None:
-    """Write what `Kept` reads beside a trace: all nodes, and all calls."""
+    """Write the final snapshot and the call history that `Kept` loads."""
     nodes = [_writable(one, details=None) for one in snapshot.nodes] if snapshot else []
     end = snapshot and Snapshot(snapshot.at_s, tuple(nodes))
     stored, incomplete = list[Call](), getattr(calls, "incomplete", "")
@@ -181,7 +181,7 @@ def keep_end(folder: Path, snapshot: Snapshot | None, calls: Iterable[Call]) -> 
 
 
 def _writable(value: T, **otherwise: Any) -> T:
-    """Return a value, or if it holds what only Python knows one that does not."""
+    """Return a struct, with the `otherwise` fields replaced if it is unserializable."""
     try:
         canonical(value)
     except TypeError:
@@ -190,7 +190,7 @@ def _writable(value: T, **otherwise: Any) -> T:
 
 
 _START = canonical(Record(0.0, "", Joined(0)))[:9]
-"""How each record begins, to the time that it holds."""
+"""The bytes that every encoded record starts with, up to its timestamp."""
 
 
 def _read(path: Path, max_bytes: int) -> bytes:
@@ -202,9 +202,9 @@ def _read(path: Path, max_bytes: int) -> bytes:
 
 
 def _records(data: bytes) -> list[Any]:
-    """Return the values of a trace, which stand one after the other.
+    """Decode the concatenated msgpack values of a trace.
 
-    They are decoded as one array. Its length is at most the number of record openings,
+    They are decoded as one array. Its length is at most the number of record prefixes,
     which a payload may contain too, and is found by bisection.
     """
     low = 0
@@ -229,12 +229,12 @@ def _decode(data: bytes) -> Any:
 
 
 def _kinds(protocol: str) -> dict[str, type[msgspec.Struct]]:
-    """Return the classes that values may have been of, by name."""
+    """Return the struct classes that stored values may belong to, by name."""
     module, _, name = protocol.rpartition(".")
-    with suppress(ImportError):  # its events are kept as they are
+    with suppress(ImportError):  # its events then load as `Unread`
         import_module(module)
     with suppress(ImportError, AttributeError):
-        getattr(import_module("p2pkit.protocols"), name)  # where it was moved
+        getattr(import_module("p2pkit.protocols"), name)  # in case it has moved
     events = list[type[msgspec.Struct]]([Event])
     for one in events:
         events += one.__subclasses__()
@@ -242,7 +242,7 @@ def _kinds(protocol: str) -> dict[str, type[msgspec.Struct]]:
 
 
 def _revived(value: Any, kinds: Mapping[str, type[msgspec.Struct]]) -> Any:
-    """Return what `canonical` wrote; an event that cannot be made is `Unread`."""
+    """Decode what `canonical` wrote; an event that cannot be rebuilt is `Unread`."""
     if isinstance(value, dict):
         return {key: _revived(one, kinds) for key, one in value.items()}
     if not isinstance(value, list):

@@ -85,7 +85,7 @@ def search(actions: Sequence[Action], first: Any, key: Hashable) -> list[Call]:
     """
     order = _Order(actions)
     required = order.required
-    # A state reached with fewer unknown calls can do all that one with more can.
+    # A state reached with fewer unknown calls subsumes one reached with more.
     seen: dict[tuple[int, Hashable], list[int]] = {(0, key): [0]}
     stack, furthest, states = [(0, order.successors(0, first))], 0, 0
     while stack:

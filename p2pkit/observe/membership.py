@@ -1,7 +1,7 @@
-"""Membership, judged from outside: who agrees, what was found, and what was not so.
+"""Oracles for membership protocols: agreement, detection time and false positives.
 
-A view is what one node lists as alive. The oracles take snapshots and records of any
-membership protocol that has ``member`` edges and reports `ViewChanged`.
+A view is the set of nodes that one node lists as alive. The oracles take snapshots and
+records of any membership protocol that has ``member`` edges and reports `ViewChanged`.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from p2pkit.protocols.swim.messages import ViewChanged
 
 
 class Detection(NamedTuple):
-    """What one node made of one death: seconds after it, None for never."""
+    """Seconds until a node suspected a victim and declared it dead; None for never."""
 
     node: str
     victim: str

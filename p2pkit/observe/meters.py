@@ -1,4 +1,4 @@
-"""Meters of an attack: what the latest calls of honest nodes returned."""
+"""Attack metrics, computed from the results of honest nodes' latest calls."""
 
 from __future__ import annotations
 

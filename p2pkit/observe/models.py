@@ -104,7 +104,8 @@ class Model(NamedTuple):
     def _apply(self, call: Call, state: Any) -> tuple[Any, Hashable] | None:
         fits, after = self._step(state, call)
         if not fits and call.outcome == "unknown":
-            with suppress(TypeError, AttributeError):  # it took the result apart
+            # The step indexed into the result
+            with suppress(TypeError, AttributeError):
                 fits, after = self._step(state, replace(call, result=_ANY_RESULT))
         return (after, frozen(after)) if fits else None
 

@@ -1,8 +1,8 @@
-"""Paths: whom a lookup asked, when, and who had named whom; and who told whom.
+"""Paths of lookups and broadcasts: which peers were contacted, when, and via whom.
 
-A `Finished` event carries the steps of its operation; `cluster.trace.of(Finished)`
-has them all. `hops_of` makes one kind of path of these, of news that spread, and of
-messages that were watched.
+A `Finished` event carries the steps of its operation; `cluster.trace.of(Finished)` has
+them all. `hops_of` converts these, broadcasts and observed messages to one common path
+format.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ ANSWERED = "answered"
 """The outcome of a step whose peer answered."""
 
 NAMED = 3
-"""Contacts that a caption names before it counts the rest."""
+"""Maximum contacts that a caption names; the rest are only counted."""
 
 
 def names(snapshot: Snapshot) -> dict[int, str]:
@@ -55,14 +55,14 @@ def names(snapshot: Snapshot) -> dict[int, str]:
 
 
 def referrers(finished: Finished) -> dict[int, int | None]:
-    """Return who first named each peer that was asked.
+    """Return, for each queried peer, the peer that first returned it as a contact.
 
     Returns
     -------
     dict of int to int or None
-        Peer to referrer, in order of asking: a tree whose root is the asking node,
-        written None. The referrer is the earliest to answer among the peers one hop
-        nearer to us that had named this peer before it was asked.
+        Peer to referrer, in query order: a tree whose root is the querying node,
+        written None. The referrer is the earliest to respond among the peers of the
+        previous hop that had returned this peer before it was queried.
     """
     return {step.peer: _referrer(step, finished.steps) for step in finished.steps}
 
@@ -95,7 +95,7 @@ def steps(finished: Finished, named: Mapping[int, str] | None = None) -> pd.Data
     -------
     pandas.DataFrame
         Columns `peer`, `hop`, `named_by`, `asked_ms` and `took_ms` (from the lookup's
-        begin), `outcome`, `returned` (how many contacts), and `distance_bits`, the
+        start), `outcome`, `returned` (how many contacts), and `distance_bits`, the
         bit length of the peer's XOR distance to the target.
     """
     label = dict(named or {})
@@ -141,7 +141,7 @@ def hops(finished: Finished) -> int:
 
 
 def operations(trace: Trace, verb: str | None = None) -> list[dict[str, Any]]:
-    """Return a row for each finished operation: what it cost and how far it went.
+    """Return a row for each finished operation: its duration, hops and peer counts.
 
     Returns
     -------
@@ -174,11 +174,11 @@ def _operation(record: Record, event: Finished) -> dict[str, Any]:
     }
 
 
-# Hops: one kind of path, of lookups, of news that spread, and of messages.
+# Hops: a common path format for lookups, broadcasts and messages.
 
 
 class Hop(msgspec.Struct, frozen=True, gc=False):
-    """One line of a path, from node to node.
+    """One step of a path, from one node to another.
 
     Parameters
     ----------
@@ -194,7 +194,7 @@ class Hop(msgspec.Struct, frozen=True, gc=False):
     ok : bool
         Whether it was answered, or arrived.
     number : int
-        Its place in the path, from 1.
+        Its position in the path, from 1.
     depth : int
         How many hops from where the path began, from 1; 0 if not known.
     caption : str
@@ -236,7 +236,7 @@ def hops_of(
         rumor, or a message's id, as bytes, str or int; `flights`, or an object that has
         them; or hops.
     trace : iterable of Record, optional
-        Where the other events of the same news are found.
+        Where the other events about the same message are found.
     named : mapping, optional
         Names by id and by address, as `labels` gives them. A node without one is shown
         by the first digits of its id, or by its address.
@@ -291,9 +291,9 @@ def _asked(finished: Finished, source: str, named: Mapping[Any, str]) -> list[Ho
 
 
 def forwarder(step: Step, steps: tuple[Step, ...]) -> int | None:
-    """Return the peer that passed a recursive lookup on; None if the asker sent it.
+    """Return the peer that forwarded a recursive lookup; None if the origin sent it.
 
-    The asker cannot see when each peer had such a request, so its steps share times.
+    The origin cannot see when each peer got the request, so these steps share times.
     """
     for other in steps:
         is_same = (other.asked_s, other.ended_s) == (step.asked_s, step.ended_s)
@@ -403,7 +403,7 @@ def news_of(news: Any, trace: Iterable[Record]) -> list[Hearing]:
 
 
 def _told(news: list[Hearing], named: Mapping[Any, str]) -> list[Hop]:
-    """Return who told whom: a tree, for who hears it again knew it already."""
+    """Return the hops of the dissemination tree, using each node's first receipt."""
     depth: dict[str, int] = {}
     hops: list[Hop] = []
     for one in news:

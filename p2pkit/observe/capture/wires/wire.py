@@ -1,7 +1,7 @@
-"""Wires: the codec, the framing and the quick look of each protocol's messages.
+"""`Wire`: the codec, framing and bulk classifier of a protocol's wire format.
 
-A protocol may declare a *look*, which classifies a million messages at once; those that
-it does not recognize go to the codec. A protocol without one needs only its codec.
+A protocol may declare a classifier, `look`, which labels a million messages at once;
+those that it does not recognize go to the codec. Without one, the codec handles all.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from p2pkit.observe.capture.wires.types import Types
 from p2pkit.protocols.registry import for_codec, named
 
 MALFORMED, CUT = "malformed", "cut short"
-"""Types of what does not decode, and of what the capture holds a part of."""
+"""Type labels for an undecodable message, and for one that the capture truncated."""
 
 UNKNOWN_PROTOCOL = "unknown protocol"
 """Type of a message that cannot be decoded because its codec is not known here."""
@@ -34,24 +34,24 @@ Mark = Callable[[Stretches], Mask]
 
 @dataclass(frozen=True)
 class Wire:
-    """How the messages of a protocol look."""
+    """How to recognize, split and decode a protocol's messages in a capture."""
 
-    name: str  # what tables call it, such as ``krpc``
-    # The protocol's own; None where only the quick look is known
+    name: str  # its name in tables, such as ``krpc``
+    # The protocol's codec; None if only the classifier is available
     codec: Codec | None = None
-    framing: Framing | None = None  # what cuts its streams; None if it has none
-    look: Look | None = None  # names the types of many messages without decoding them
-    # Tells messages that cannot be anything else; None if there is no such mark
+    framing: Framing | None = None  # splits its streams; None if it has none
+    look: Look | None = None  # classifies many messages without decoding them
+    # Detects messages that can only be of this format; None if there is no signature
     mark: Mark | None = None
-    # All that the first byte of a datagram may be; empty if it may be anything
+    # The valid first bytes of a datagram; empty if any byte is valid
     begins: bytes = b""
-    # What a stream that is seen from its middle on is taken to have begun with
+    # The bytes assumed to have started a stream that is captured from its middle
     opening: bytes = b""
-    # Whether it is spoken in datagrams too, and not on streams alone
+    # Whether the format is used in datagrams, and not only on streams
     has_datagrams: bool = True
 
     def may_be(self, payload: Stretches) -> Mask:
-        """Tell which datagrams begin as a message does."""
+        """Return a mask of the datagrams that have a valid first byte."""
         if not self.begins:
             return np.ones(len(payload), np.bool_)
         return np.isin(payload.byte(0), list(self.begins))
@@ -64,13 +64,13 @@ class Wire:
         return found
 
     def is_message(self, data: bytes) -> bool:
-        """Tell whether this is a whole message, as far as the codec can say."""
+        """Return whether `data` decodes as one complete message."""
         if self.codec is None:
             return self.types(Stretches.of([data])).name(0) != UNKNOWN_PROTOCOL
         return self.decoded(data) != MALFORMED
 
     def decoded(self, data: bytes) -> str:
-        """Return the type of one message as the protocol's codec says it."""
+        """Decode one message with the protocol's codec, and return its type name."""
         if self.codec is None:
             return UNKNOWN_PROTOCOL
         try:
@@ -80,11 +80,11 @@ class Wire:
 
 
 MSGPACK = Wire("p2pkit", look=types.types, mark=types.looks_like, begins=types.BEGINS)
-"""The wire of every protocol whose codec is a `MsgpackCodec`."""
+"""The wire format of every protocol whose codec is a `MsgpackCodec`."""
 
 
 def wire_of(protocol: type[Any] | str) -> Wire:
-    """Return the wire of a protocol, given as its class or its name.
+    """Return the wire format of a protocol, given as its class or its name.
 
     A name is a registered one, such as ``kademlia``, or that of a class. For an unknown
     name there is no codec: messages in the kit's msgpack format still show their type,
@@ -106,7 +106,7 @@ def wire_of(protocol: type[Any] | str) -> Wire:
 
 
 def guess(payload: Stretches) -> list[tuple[Wire, Ints]]:
-    """Return the wires that datagrams of a foreign capture speak, and which do."""
+    """Detect wire formats in third-party traffic; return each with its indices."""
     found, left = [], np.arange(len(payload))
     for wire in (wire_of("kademlia"), wire_of("")):  # recognizable in any capture
         assert wire.mark is not None
