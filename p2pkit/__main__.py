@@ -1,4 +1,4 @@
-"""``python -m p2pkit``: the command where its script is not on the path."""
+"""Entry point of ``python -m p2pkit``, for when the script is not on the PATH."""
 
 from p2pkit.cli.app import main
 

@@ -60,7 +60,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture
 def cluster_seed() -> int:
-    """Return the seed of this test: 0, or each in turn where it is marked seeds."""
+    """Return this test's seed: 0, or each seed in turn if it is marked ``seeds``."""
     return 0
 
 
@@ -92,7 +92,7 @@ def _made(**usual: Any) -> Iterator[MakeCluster]:
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Record the outcome of a trial that does not hold, and write its report."""
+    """Record the verdict of a failed or inconclusive trial, and write its report."""
     report = yield
     trial = sys.modules.get("p2pkit.harness.trial")  # loaded if one was run
     error = call.excinfo.value if call.excinfo else None

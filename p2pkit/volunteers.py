@@ -1,7 +1,7 @@
-"""Compute a function of many inputs: on volunteers, or on a grid of your own.
+"""Map a function over many inputs, on volunteer hosts or on a trusted grid.
 
-`map` is the short way. A `Project` stays open for several batches, for real BOINC
-clients and for pictures. `grid` runs the same job on Dask, where nobody lies.
+`map` is the shortcut. A `Project` stays open for several batches, real BOINC clients
+and plots. `grid` runs the same job on Dask, whose workers are trusted.
 """
 
 from __future__ import annotations
@@ -28,31 +28,31 @@ from p2pkit.services.boinc import (
     result_of,
 )
 
-__all__ = ["JobFailed", "Project", "Report", "grid"]  # `map` would hide Python's own
+__all__ = ["JobFailed", "Project", "Report", "grid"]  # `map` would shadow the built-in
 
 Job = Callable[[Any], Any]
 
 LOOK_S = 0.05
-"""How often a project on sockets is asked how far it is."""
+"""Interval at which a project on real sockets is polled for progress."""
 
 LOCAL_GRID = {
     "host": "127.0.0.1", "dashboard_address": "127.0.0.1:0", "threads_per_worker": 1,
 }  # fmt: skip
-"""Dask on this machine: on loopback alone, and a process for each core."""
+"""Settings for a local Dask cluster: loopback only, and one process per core."""
 
 MAX_DEADLINES = 1000
-"""After so many without any result, virtual time is not let run on for ever."""
+"""Deadlines without any result after which a run in virtual time is abandoned."""
 
 
 @dataclass(frozen=True)
 class Report:
-    """What became of one batch; `view.systems.boinc` draws it."""
+    """The results and statistics of one batch; `view.systems.boinc` plots it."""
 
     units: list[Unit] = field(repr=False)  # in the order of the inputs
     hosts: list[Host] = field(repr=False)
-    kinds: dict[int, str] = field(repr=False)  # of our hosts; the project cannot know
-    counts: dict[str, int]  # what went wrong since the project began, by reason
-    gflop: float  # work of a unit
+    kinds: dict[int, str] = field(repr=False)  # host behaviors, hidden from the server
+    counts: dict[str, int]  # failures since the project started, by reason
+    gflop: float  # work per unit
     began_s: float
     ended_s: float
 
@@ -72,16 +72,16 @@ class Report:
 
 
 class Project:
-    """A BOINC project and its volunteers; it ends with ``with``, or with `close`.
+    """A BOINC project and its volunteers; use it in ``with``, or call `close`.
 
     Parameters
     ----------
     volunteers : int
-        How many of our own; with 0 it waits for clients to attach to `url` with `key`.
+        Built-in volunteers; with 0 it waits for clients to attach to `url` with `key`.
     carrier : {"real", "virtual"}
         Processes and sockets, or virtual time. The function is really called in both.
     progress : {"auto", "none"}
-        Whether a bar is shown, in a notebook or a terminal.
+        Whether to show a progress bar, in a notebook or a terminal.
     **options
         Settings of `BoincConfig`, such as ``quorum=3`` or ``lying=0.2``, and options
         of `Cluster`, such as ``seed``, ``processes`` or ``port``.
@@ -89,7 +89,7 @@ class Project:
     Attributes
     ----------
     cluster : Cluster
-        Node 0 is the project. Watch it, kill its nodes, cut its links.
+        Node 0 is the server. Use it to watch, kill nodes or partition the network.
     """
 
     def __init__(
@@ -105,7 +105,7 @@ class Project:
             raise ClusterError(reason)
         self._is_real, self._progress = carrier != "virtual", progress
         if self._is_real and options.get("vanishing") and "config" not in options:
-            options.setdefault("deadline_s", 5.0)  # ten minutes would be real ones
+            options.setdefault("deadline_s", 5.0)  # the default is ten real minutes
         kind = BoincWithWorkers if self._is_real else Boinc
         self.cluster = Cluster(
             kind, volunteers + 1, carrier=carrier, progress=progress, **options
@@ -130,14 +130,14 @@ class Project:
         Parameters
         ----------
         function : callable
-            Of one input. It must give the same result each time, or no quorum is
+            A function of one input. It must be deterministic, or no quorum is
             reached.
         inputs : iterable
-            Like the results: numbers, text, bytes, arrays, and containers of them.
+            Inputs and results may be numbers, text, bytes, arrays, or their containers.
         timeout_s : float, optional
-            When to give up the rest. Without it: when our volunteers can do no more.
+            Time limit; by default, it waits until our volunteers can do no more.
         return_errors : bool
-            Whether a `JobFailed` stands among the results, in place of being raised.
+            Whether to return a `JobFailed` among the results instead of raising it.
 
         Raises
         ------
@@ -151,13 +151,13 @@ class Project:
         try:
             why = self._wait(batch, len(files), self.cluster.now() + limit_s)
         finally:
-            with suppress(P2PError):  # what ended the wait matters more
+            with suppress(P2PError):  # do not mask the error that ended the wait
                 server.cancel(batch, why)
         results = [result_of(unit) for unit in server.units(batch)]
         return results if return_errors else _whole(results)
 
     def report(self) -> Report:
-        """Return what became of the latest `map`."""
+        """Return the `Report` of the latest `map`."""
         if self._latest is None:
             reason = "there is nothing to report yet: call map first"
             raise ClusterError(reason)
@@ -172,8 +172,8 @@ class Project:
     def efficiency(self) -> float:
         """Return the share of our volunteers' capacity that the latest `map` needed.
 
-        Capacity is speed times uptime, until the last unit ended. Needed is a quorum
-        of each accepted unit; late, wrong and spare copies and idling are the rest.
+        Capacity is speed times uptime until the last unit ended. The needed work is one
+        quorum per accepted unit; the rest is late, wrong or spare copies and idle time.
         """
         report = self.report()
         span = report.began_s, report.ended_s
@@ -183,7 +183,7 @@ class Project:
         return needed * report.gflop / capacity if capacity else 0.0
 
     def close(self) -> None:
-        """End the project and its volunteers."""
+        """Shut down the project and its volunteers."""
         self.cluster.close()
 
     def __enter__(self) -> Self:
@@ -200,7 +200,7 @@ class Project:
         return [one.details for one in nodes if one.details]
 
     def _wait(self, batch: str, size: int, until_s: float) -> str:
-        """Wait for a batch; return why its rest is given up, if there is one."""
+        """Wait for a batch; return why it was abandoned, or "" if it finished."""
         cluster, config = self.cluster, self.cluster.config
         left, changed_s = size, cluster.now()
         with closing(progress_bar(self._progress, "computing", size, "unit")) as bar:
@@ -211,7 +211,7 @@ class Project:
                 step_s = LOOK_S if self._is_real else config.poll_s
                 cluster.advance(min(rest_s, max(step_s, min(quiet_s / 8, 20 * step_s))))
                 if quiet_s < config.allowed_s and cluster[0].state != "alive":
-                    continue  # a fault plan may bring it back
+                    continue  # a fault plan may restart it
                 if ended := left - cluster[0].left(batch):
                     left, changed_s = left - ended, cluster.now()
                     bar.update(ended)
@@ -220,10 +220,10 @@ class Project:
         return ""
 
     def _stuck(self, quiet_s: float) -> str:
-        """Say why waiting is in vain: unlike a project, we know who is gone."""
+        """Return why no progress is possible, or ""; we know which hosts have left."""
         cluster = self.cluster
         if self._is_real and len(cluster) == 1:
-            return ""  # clients may come at any time
+            return ""  # clients may attach at any time
         if not self._is_real and quiet_s > MAX_DEADLINES * cluster.config.allowed_s:
             return f"no unit ended in {MAX_DEADLINES} deadlines, so look at the faults"
         gone = sum(one["has_left"] for one in self._crowd())
@@ -242,7 +242,7 @@ def map(
     return_errors: bool = False,
     **options: Any,
 ) -> list[Any]:
-    """Return `function` of each input, in order, as volunteers have computed it.
+    """Apply `function` to each input on volunteers; return the results in order.
 
     It opens a `Project` with `volunteers` and `options` for one `Project.map`. Without
     volunteers it prints the command with which a BOINC client attaches.
@@ -269,10 +269,10 @@ def grid(
     progress: Wanted = "auto",
     return_errors: bool = False,
 ) -> list[Any]:
-    """Return what `map` does, computed once each by Dask's workers, and believed.
+    """Like `map`, but compute each input once on Dask workers, without validation.
 
-    `client`: a ``distributed.Client``, or the address of a scheduler; if not given,
-    worker processes are started on this machine for the call.
+    `client` is a ``distributed.Client`` or a scheduler's address; by default, local
+    worker processes are started for the call.
     """
     distributed = load("distributed", "dask")
     with ExitStack() as stack:

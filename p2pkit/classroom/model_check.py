@@ -545,7 +545,7 @@ class Play:
         }
 
     def first_world(self, events: int) -> RingState:
-        """Let the first members join one by one, and the ring come into order."""
+        """Return the initial state: members join in turn and the ring stabilizes."""
         world = RingState((AWAY,) * len(self.names), (), frozenset(), len(self.names))
         members = [at for at, name in enumerate(self.names) if name[0] != "N"]
         for at in members:

@@ -1,7 +1,7 @@
-"""Experiments with membership in virtual time: SWIM's numbers for any parameters.
+"""Membership experiments in virtual time: SWIM's metrics for any parameters.
 
-Each function builds a cluster, does one thing to it, and returns what came of it; the
-numbers to compare with stand in its docstring, as formulas of the same parameters.
+Each function builds a cluster, injects one kind of fault, and returns measurements; its
+docstring gives the expected values as formulas of the same parameters.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ E = TypeVar("E", bound=Event)
 LATENCY_S = 0.005
 
 JOIN_S = 60.0
-"""Virtual seconds that a wave of newcomers may take to join."""
+"""Time limit for a wave of nodes to join, in virtual seconds."""
 
 SETTLE_S, PATIENCE_S = 120, 5
-"""Virtual seconds until members agree at most, and between rounds of repair."""
+"""Virtual seconds allowed for members to converge, and between repair rounds."""
 
 VIA = 3
 
@@ -40,11 +40,11 @@ PAPER: dict[str, Any] = {
     "round_robin": False, "local_health": False, "confirmations": False,
     "buddy": False, "hearsay": True, "push_pull_s": 1e6, "dead_probe_s": 1e6,
 }  # fmt: skip
-"""SWIM as in the paper's analysis: random probes, and none of what came later."""
+"""Settings for SWIM as the paper analyzes it: random probes, no later extensions."""
 
 
 class Group(SmallNetwork):
-    """Members that know each other, and `records` of what they reported since then."""
+    """A converged group of members, with `records` of their events since then."""
 
     def __init__(
         self, n: int, seed: int, protocol: type[Any] = Swim, **settings: Any
@@ -62,31 +62,31 @@ class Group(SmallNetwork):
         return [(one, one.event) for one in self.records if isinstance(one.event, kind)]
 
     def advance(self, seconds: float) -> None:
-        """Let virtual time pass."""
+        """Advance virtual time."""
         self.sim.advance(seconds)
 
     def loss(self, odds: float) -> None:
-        """Let datagrams get lost from now on."""
+        """Drop each datagram with probability `odds` from now on."""
         self.plan.link = Link(latency=Constant(LATENCY_S), loss=odds)
 
     @property
     def period_s(self) -> float:
-        """Seconds of one protocol period."""
+        """The protocol period in seconds."""
         config = self.nodes[0].protocol.config
         period_s: float = getattr(config, "probe_s", None) or config.period_s
         return period_s
 
     def forge(self, to: Any, source: Address, *messages: Message) -> None:
-        """Have a member hear a datagram that says it comes from `source`.
+        """Deliver a datagram with the spoofed address `source` to a member.
 
-        It reaches members of this group in virtual time, and nobody else.
+        It is delivered only inside this simulation, never to a real socket.
         """
         whole = messages[0] if len(messages) == 1 else Compound(messages)
         data, now_s = type(to.protocol).codec.encode(whole), self.sim.now()
         self.sim.scheduler.deliver_at(now_s, to.me.address, source, data)
 
     def beliefs(self, about: Any) -> Counter[str]:
-        """Return how many living members believe what of one of them."""
+        """Count the live members by the state that they attribute to `about`."""
         name = about.protocol.name
         return Counter(
             next(
@@ -98,7 +98,7 @@ class Group(SmallNetwork):
         )
 
     def cut(self, *groups: list[Any]) -> None:
-        """Let the network fall into groups; none for one whole."""
+        """Partition the network into groups; with no groups, heal it."""
         self.plan.clear()
         if groups:
             sides = [{node.me.address for node in group} for group in groups]
@@ -122,7 +122,7 @@ class Group(SmallNetwork):
         ]
 
     def is_quiet(self) -> bool:
-        """Tell whether every member knows every other, and has nothing to tell."""
+        """Return whether all views are complete and no update is queued."""
         alive = [node for node in self.nodes if node.state == "alive"]
         gossips = [getattr(node.protocol, "gossip", None) for node in alive]
         return all(view == len(self.nodes) - 1 for view in self.views()) and not any(
@@ -130,7 +130,7 @@ class Group(SmallNetwork):
         )
 
     def settle(self) -> None:
-        """Let time pass until all is quiet; help with repair where gossip does not."""
+        """Advance time until the group converges, triggering repair where needed."""
         for second in range(1, SETTLE_S + 1):
             if self.is_quiet():
                 return
@@ -169,10 +169,10 @@ def first_detection(n: int, trials: int, seed: int, **settings: Any) -> list[int
     """Return the number of periods until the first probe of a failed member.
 
     Expected with random probes: ``1 / (1 - (1 - 1 / (n - 1)) ** (n - 1))`` on average,
-    about 1.58 for any n; in turn (``round_robin=True``) at most 2 n - 1.
+    about 1.58 for any n; with ``round_robin=True`` at most 2 n - 1.
 
-    `n`, `trials`, `seed`: members; how often one of them, chosen at random, falls
-    silent. `**settings`: of `SwimConfig`, over those of the paper.
+    In each of `trials` trials, a random one of `n` members stops responding.
+    `**settings` are fields of `SwimConfig` that override the paper's.
     """
     group = Group(n, seed, **(PAPER | {"suspicion_mult": 100} | settings))
     period_s = group.period_s
@@ -202,7 +202,7 @@ def first_detection(n: int, trials: int, seed: int, **settings: Any) -> list[int
 def false_alarms(
     n: int, loss: float, helpers: int, periods: int, seed: int, **settings: Any
 ) -> float:
-    """Return how often a living member is taken for dead before a dead one is found.
+    """Return the false positives per member within one expected detection time.
 
     With q = 1 - loss: ``(1 - q**2) * (1 - q**4)**helpers * e / (e - 1)``, the failed
     probes of one member in the e / (e - 1) periods that the first detection takes.
@@ -231,9 +231,9 @@ def expected_false_alarms(loss: float, helpers: int) -> float:
 def load(
     n: int, periods: int, seed: int, protocol: type[Any] = Swim, **settings: Any
 ) -> float:
-    """Return the datagrams that one member sends in a period while nothing happens.
+    """Return the datagrams per member and period in a group without failures.
 
-    With SWIM about 2 whatever n is, a ping and an answer; with `Heartbeats` n - 1.
+    With SWIM about 2 whatever n is, a ping and an ack; with `Heartbeats` n - 1.
     """
     usual = PAPER if protocol is Swim else {}
     group = Group(n, seed, protocol, **(usual | settings))
@@ -243,10 +243,10 @@ def load(
 
 
 def death(n: int, seed: int, **settings: Any) -> dict[str, float]:
-    """Let one member die; return when the others suspected, and buried, it.
+    """Kill one member; return when the others suspected it and declared it dead.
 
-    That is seconds after its death: `suspected_s` and `dead_s` for the first to believe
-    so, `last_s` for the last. `share` is who knew of it in the end, 0 to 1.
+    Times are seconds after the crash: `suspected_s` and `dead_s` for the first member,
+    `last_s` for the last. `share` is the fraction that learned of it, 0 to 1.
     """
     group = Group(n, seed, **settings)
     victim = group.rng.choice(group.nodes)
@@ -277,14 +277,13 @@ def slow_members(
     awake_s: float = 0.01,
     **settings: Any,
 ) -> dict[str, int]:
-    """Let some members be stuck again and again, as on an overloaded machine.
+    """Pause some members repeatedly, as on an overloaded machine; count false deaths.
 
-    Each of them is stuck for about `stuck_s` and awake for about `awake_s`, drawn anew
-    each time (exponentially), apart from the others.
+    Each is paused for about `stuck_s` and runs for about `awake_s`; the durations are
+    exponentially distributed and independent.
 
-    Returns dict of str to int: `false`: how often a member that was never stuck was
-    taken for dead, by whomever; `false_at_healthy`: by a member that was never stuck
-    either.
+    Returns `false`, how often any member declared a healthy member dead, and
+    `false_at_healthy`, how often a healthy member did so.
     """
     group = Group(n, seed, **settings)
     ill = group.rng.sample(group.nodes, slow)
@@ -307,10 +306,10 @@ def slow_members(
     return {"false": len(wrong), "false_at_healthy": healthy}
 
 
-# Trials: loss, a partition, and lies. No formula says what becomes of a group then.
+# Packet loss, partitions and spoofed updates, for which there is no closed form.
 
 STRANGER: Address = ("127.66.6.6", 6666)
-"""Nobody of the group is here."""
+"""An address that belongs to no member."""
 
 
 def lossy(
@@ -353,9 +352,9 @@ def outsider(n: int, seed: int) -> tuple[Counter[str], dict[str, int]]:
     Returns
     -------
     beliefs : Counter of str
-        What the others believe of that member a second later.
+        The states that the others attribute to that member a second later.
     rejected : dict of str to int
-        What one of them refused.
+        One member's rejected messages, by reason.
     """
     group = Group(n, seed)
     victim = group.nodes[3]
@@ -382,10 +381,10 @@ def forged(n: int, seed: int, quarters: int = 12, **settings: Any) -> list[int]:
 
 
 def ghost(n: int, seed: int, seconds: int = 60) -> tuple[Counter[str], Counter[str]]:
-    """Let a member die while a forger goes on to call it alive, in another's name.
+    """Kill a member while an attacker keeps spoofing updates that it is alive.
 
-    Returns during, after : Counter of str: what the others believe when the forger
-    stops, and half a minute later.
+    Returns the states that the others attribute to it, as two counters: when the
+    attacker stops, and 30 s later.
     """
     group = Group(n, seed)
     victim, pretended = group.nodes[3], group.nodes[5]

@@ -1,4 +1,4 @@
-"""Real sockets to sniff and spoof on without root, in the best way a machine allows."""
+"""A testbed to sniff and spoof on real sockets without root, as the machine allows."""
 
 from __future__ import annotations
 
@@ -29,19 +29,19 @@ class Testbed:
     ----------
     private : bool
         Whether clusters get a network namespace, in which the kernel carries spoofed
-        packets and captures them. Otherwise the nodes' own taps stand in.
+        packets and captures them. Otherwise the nodes' own taps are used.
     own_addresses : bool
         Whether each node has an IP address of its own, or only a port.
     """
 
-    __test__ = False  # for pytest, which goes by the name
+    __test__ = False  # not a pytest class, despite its name
 
     private: bool
     own_addresses: bool = True
 
     @classmethod
     def detect(cls) -> Self:
-        """Return the best testbed of this machine, found by trying."""
+        """Probe this machine and return the best testbed that it supports."""
         return cls(why_no_private_network() is None, default_kind() == "own")
 
     def __str__(self) -> str:
@@ -109,7 +109,7 @@ class Testbed:
         try:
             yield found
         finally:
-            with redirect_stdout(io.StringIO()):  # its balance, checked below
+            with redirect_stdout(io.StringIO()):  # mute its summary; checked below
                 capture.__exit__(None, None, None)
         if packets.balance.lost or packets.balance.trouble:
             reason = (

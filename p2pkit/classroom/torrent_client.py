@@ -1,7 +1,7 @@
-"""A BitTorrent client that nobody here wrote, for a cell: libtorrent, blocking.
+"""A blocking wrapper of libtorrent, a third-party BitTorrent client, for notebooks.
 
-It speaks the Mainline DHT, as our Kademlia does, so it joins a cluster as it would join
-the world. It listens on loopback and knows no peer but those it is given.
+It speaks the Mainline DHT, as our Kademlia does, so it joins a cluster as it would the
+public DHT. It listens on loopback and knows only the peers that it is given.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from p2pkit.core import Address, Id, LabError, format_address
 from p2pkit.observe.graph import install_line
 
 ANSWER_S = 20.0
-"""How long a client may take for anything it is asked."""
+"""Timeout for any operation of the client."""
 
 LOOPBACK_SETTINGS = {
     "listen_interfaces": "127.0.0.1:0",
     "enable_lsd": False,
     "enable_upnp": False,
     "enable_natpmp": False,
-    # Its guards against one owner of many nodes: here one machine owns them all.
+    # Disable its Sybil and rate limits: here all nodes run on one machine.
     "dht_restrict_routing_ips": False,
     "dht_restrict_search_ips": False,
     "dht_block_ratelimit": 1_000_000,
@@ -29,7 +29,7 @@ LOOPBACK_SETTINGS = {
 
 
 class TorrentClient:
-    """One libtorrent session; it has joined when it is made, and leaves at `close`.
+    """A libtorrent session that joins the DHT on construction and leaves on `close`.
 
     Parameters
     ----------
@@ -61,12 +61,12 @@ class TorrentClient:
 
     @property
     def version(self) -> str:
-        """Which libtorrent it is, such as ``2.0.11``."""
+        """The libtorrent version, such as ``2.0.11``."""
         return str(self._lt.__version__)
 
     @property
     def address(self) -> Address:
-        """Where it listens."""
+        """The address that the client listens on."""
         return "127.0.0.1", int(self._session.listen_port())
 
     def put(self, value: bytes) -> Id:
@@ -95,7 +95,7 @@ class TorrentClient:
         return list(found.peers())
 
     def close(self) -> None:
-        """Leave; the session ends in the background, and with this process."""
+        """Leave the DHT; the session shuts down in the background."""
         self._session.pause()
         self._session = None
 
@@ -114,7 +114,7 @@ class TorrentClient:
     def _wait(
         self, kind: type[Any], what: str, fits: Callable[[Any], bool] = lambda _: True
     ) -> Any:
-        """Wait for an alert of a kind; the wait ends at the first silence."""
+        """Return the next matching alert; raise if no alert arrives in `ANSWER_S`."""
         while self._session.wait_for_alert(int(ANSWER_S * 1000)) is not None:
             for alert in self._session.pop_alerts():
                 if isinstance(alert, kind) and fits(alert):

@@ -1,4 +1,4 @@
-"""What one broadcast costs on the wire: the same news in four ways, each captured."""
+"""The cost of one broadcast on the wire: one payload, four protocols, each captured."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ from p2pkit.observe.views import delivery
 from p2pkit.protocols import Floodsub, Kademlia, Plumtree, Rumor
 
 DEGREE = 4
-"""Links of each node for the flood."""
+"""Node degree of the flooding overlay."""
 
 TOPIC = "news"
 WARMING = 3
-"""Broadcasts by which Plumtree finds its tree, before the one that is captured."""
+"""Warm-up broadcasts in which Plumtree builds its tree, before the captured one."""
 
 LIMIT_S = 30.0
 SPELL_S, QUIET_SPELLS, MOST_SPELLS = 0.2, 2, 20
-"""Seconds of a spell; spells without a message that are silence; and spells to wait.
+"""Polling interval, idle polls that count as silence, and maximum polls.
 
-So duplicates and acknowledgments are captured too, on a busy machine as well.
+Waiting captures duplicates and acknowledgments too, even on a busy machine.
 """
 
 WAYS: dict[str, type[Any]] = {
@@ -34,11 +34,11 @@ WAYS: dict[str, type[Any]] = {
     "plumtree": Plumtree,
     "dht": Kademlia,
 }
-"""Ways to tell everybody, and what the nodes then run."""
+"""The broadcast methods, each with the protocol that implements it."""
 
 
 def best_network() -> Network:
-    """Return where packets look as on a real network: ``private`` if that can be."""
+    """Return ``private`` if available, where packets look as on a real network."""
     return "private" if why_no_private_network() is None else "host"
 
 
@@ -94,7 +94,7 @@ def summary(ledger: Ledger, news: bytes, nodes: int = 16) -> dict[str, float]:
 
 
 def _have_all_heard(cluster: Cluster) -> bool:
-    """Tell whether every node knows of all its neighbors that they want the news."""
+    """Return whether every node has received all its neighbors' subscriptions."""
     degree = min(DEGREE, len(cluster) - 1)
     inside = [one.details or {} for one in cluster.snapshot(details=True).nodes]
     return all(
@@ -104,7 +104,7 @@ def _have_all_heard(cluster: Cluster) -> bool:
 
 
 def _tell(way: str, cluster: Cluster, news: bytes) -> None:
-    """Tell the news; return when everybody knows, or nobody tells it any more."""
+    """Broadcast the payload; return once all have it or it has stopped spreading."""
     if way == "flooding":
         _wait_for_all(cluster, cluster[0].publish(TOPIC, news))
     elif way == "plumtree":
@@ -119,13 +119,13 @@ def _tell(way: str, cluster: Cluster, news: bytes) -> None:
 
 
 def _is_cold(cluster: Cluster, rumor: bytes) -> bool:
-    """Tell whether nobody tells a rumor any more; a few may never hear it."""
+    """Return whether no node still spreads a rumor; a few may never receive it."""
     inside = [one.details or {} for one in cluster.snapshot(details=True).nodes]
     return cluster[0].knows(rumor) and not any(one["hot"] for one in inside)
 
 
 def _wait_for_silence(cluster: Cluster) -> None:
-    """Wait until nobody has said or heard anything for a while, or long enough."""
+    """Wait until no message has been sent or received for a while, or time out."""
     before, quiet = cluster.counters, 0
     for _ in range(MOST_SPELLS):
         cluster.advance(SPELL_S)

@@ -1,4 +1,4 @@
-"""What Wireshark makes of a packet, as text; for shipped captures also without it."""
+"""Wireshark's dissection of a packet as text; stored for the sample captures."""
 
 from __future__ import annotations
 
@@ -16,25 +16,25 @@ if TYPE_CHECKING:
     from p2pkit.observe.capture import Packets
 
 LIMIT_S = 60.0
-"""How long tshark may take; it starts in a second or two."""
+"""Timeout for tshark, which starts in a second or two."""
 
 DETAILS = "bt-dht,gnutella"
-"""Dissectors whose fields are shown; of the others one line."""
+"""Dissectors whose fields are expanded; the others get one line each."""
 
 STORED = samples.FOLDER / "wireshark.json"
-"""What tshark said of single packets of the samples, by name and number."""
+"""Stored tshark output for packets of the samples, by sample name and index."""
 
 
 def wireshark_view(packets: Packets, index: int) -> str:
-    """Return how Wireshark reads one packet, as its command line tshark prints it.
+    """Return Wireshark's dissection of one packet, as tshark prints it.
 
-    Where tshark is not installed it is what tshark said when a shipped capture was
-    made, and the first line says so.
+    Without tshark, it returns the output stored when the sample capture was generated,
+    and the first line says so.
 
     Raises
     ------
     LabError
-        If tshark is not here, and nothing was stored about this packet.
+        If tshark is not installed and no output is stored for this packet.
     """
     if shutil.which("tshark"):
         return view_by_tshark(packets.path, index)
@@ -50,7 +50,7 @@ def wireshark_view(packets: Packets, index: int) -> str:
 
 
 def view_by_tshark(path: Path, index: int) -> str:
-    """Return what tshark prints about one packet of a file, or fail in its words."""
+    """Run tshark on one packet of a file; raise `LabError` with its error output."""
     command = ["tshark", "-n", "-r", str(path), "-Y", f"frame.number=={index + 1}"]
     done = subprocess.run(
         [*command, "-O", DETAILS],

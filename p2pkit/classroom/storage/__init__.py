@@ -1,4 +1,4 @@
-"""Experiments on stores: availability, the cost of repair, broken promises."""
+"""Storage experiments: availability, the cost of repair, and consistency violations."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     import pandas as pd
 
 BATCHES = 50
-"""Independent parts of a sample, whose spread gives its error."""
+"""Number of independent batches in a sample; their spread gives its standard error."""
 
 
 def unavailability(k: int, n: int, down: float) -> float:
@@ -43,7 +43,7 @@ def unavailability(k: int, n: int, down: float) -> float:
 
 
 def half_life_s(k: int, n: int, lifetime_s: float, repair_s: float) -> float:
-    """Return when half of all values are lost, if all are repaired every `repair_s`.
+    """Return the time until half of all values are lost, repairing every `repair_s`.
 
     A disk lasts `lifetime_s` on average. A value is lost when more than n - k of its
     disks fail between two repairs.
@@ -54,7 +54,7 @@ def half_life_s(k: int, n: int, lifetime_s: float, repair_s: float) -> float:
 
 
 def fill(cluster: Cluster, values: int, size: int) -> dict[Id, bytes]:
-    """Put so many random values of `size` bytes; return them by key."""
+    """Store `values` random values of `size` bytes; return them by key."""
     rng = seeded(cluster.seed, "values")
     data = [rng.randbytes(size) for _ in range(values)]
     calls = [(i % len(cluster), "put", (one,)) for i, one in enumerate(data)]
@@ -62,7 +62,7 @@ def fill(cluster: Cluster, values: int, size: int) -> dict[Id, bytes]:
 
 
 def readable(cluster: Cluster, values: Mapping[Id, bytes]) -> set[Id]:
-    """Get each value through some alive node; return the keys that came right."""
+    """Read each value through a live node; return the keys read correctly."""
     alive = [i for i, node in enumerate(cluster) if node.state == "alive"]
     calls = [(alive[i % len(alive)], "get", (key,)) for i, key in enumerate(values)]
     got = cluster.call_many(calls, return_errors=True)
@@ -72,10 +72,10 @@ def readable(cluster: Cluster, values: Mapping[Id, bytes]) -> set[Id]:
 def sampled_unavailability(
     cluster: Cluster, down: float, outages: int
 ) -> tuple[float, float]:
-    """Return the share of values out of reach in random outages, and its error.
+    """Return the share of values unavailable in random outages, and its error.
 
-    Fragments are counted where the cluster has put them, one a node, and no get is
-    made: a loss of one in a million takes too many.
+    It counts fragments in the cluster's placement (one per node) and makes no real
+    reads: measuring a loss of one in a million would take too many.
     """
     places = placement(cluster).values()
     holds = np.array([[n.name in one for one in places] for n in cluster], np.float32)
@@ -89,7 +89,7 @@ def sampled_unavailability(
 
 
 def _sent_bytes(cluster: Cluster, without: list[str]) -> Counter[str]:
-    """Return the payload that all other nodes have sent, by message."""
+    """Return the payload bytes sent by live nodes not in `without`, by message type."""
     sent = Counter[str]()
     for node in cluster.snapshot().alive:
         if node.name not in without:
@@ -98,17 +98,17 @@ def _sent_bytes(cluster: Cluster, without: list[str]) -> Counter[str]:
 
 
 class Outage(NamedTuple):
-    """What became of the values when many nodes died at once."""
+    """The result of many nodes failing at once: surviving values and repair cost."""
 
     survivable: set[Id]  # had k fragments left
     survived: set[Id]  # were read after the repair
     bound_bytes: int  # k - 1 + m fragments for each survivable value that lost m
-    repair_bytes: int  # all messages but the gossip, which goes on anyway
+    repair_bytes: int  # all messages except gossip, which is sent anyway
     gossip_bytes: int
 
 
 def outage(cluster: Cluster, values: Mapping[Id, bytes], kill: int) -> Outage:
-    """Kill so many random nodes for good, and wait until eager repair is done."""
+    """Kill `kill` random nodes permanently, and wait for eager repair to finish."""
     k, n = cluster.config.k, cluster.config.n
     if not 0 <= kill <= len(cluster.alive) - n:
         reason = f"repair needs {n} nodes that stay alive: kill fewer than {kill}"
@@ -130,18 +130,18 @@ def outage(cluster: Cluster, values: Mapping[Id, bytes], kill: int) -> Outage:
         return fragments_left(cluster) >= Counter(dict.fromkeys(survivable, n))
 
     cluster.wait_until(is_repaired)
-    cluster.advance(cluster.config.grace_s)  # checks that are still due cost too
+    cluster.advance(cluster.config.grace_s)  # pending checks count too
     sent = _sent_bytes(cluster, dead) - before
     gossip = sent.pop("Gossip", 0)
     return Outage(survivable, readable(cluster, values), bound, sent.total(), gossip)
 
 
 class Survival(NamedTuple):
-    """What became of the values while disks kept failing."""
+    """The result of continuous disk failures: fragments, losses and repair traffic."""
 
-    fragments: list[list[int]]  # for each second, how many each value had
+    fragments: list[list[int]]  # fragments per value, for each second
     lost: float  # share of the values that could not be read in the end
-    traffic: float  # fragment bytes that repair moved, for each byte of the values
+    traffic: float  # fragment bytes moved by repair, per byte stored
 
 
 def under_churn(
@@ -153,7 +153,7 @@ def under_churn(
     seed: int = 7,
     **settings: Any,
 ) -> Survival:
-    """Run a `Storage` whose nodes come back empty every `lifetime_s` on average."""
+    """Run a `Storage` whose nodes restart empty every `lifetime_s` on average."""
     size, rng, fragments = 24_000, seeded(seed, "churn"), []
 
     def moved_by(node: Any) -> int:
@@ -168,7 +168,7 @@ def under_churn(
         for second in range(1, seconds + 1):
             for node in cluster:
                 if rng.random() < -expm1(-1 / lifetime_s):
-                    moved += moved_by(node)  # its counters begin again
+                    moved += moved_by(node)  # a restart resets its counters
                     node.restart(keep_state=False)
             left = fragments_left(cluster)
             fragments.append([left[key] for key in stored])
@@ -181,7 +181,7 @@ def under_churn(
 def broken_promises(
     stores: Mapping[str, Mapping[str, Any]], seeds: Iterable[int]
 ) -> pd.DataFrame:
-    """Count the runs that break each promise, for named settings of `Dynamo`."""
+    """Count the runs that violate each guarantee, for named `Dynamo` settings."""
     runs = list(seeds)
 
     def count(name: str) -> dict[str, Any]:

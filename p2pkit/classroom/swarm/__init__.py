@@ -1,8 +1,8 @@
-"""Experiments on a swarm, in virtual time: how fast many peers can share one file.
+"""Swarm experiments in virtual time: how fast many peers can share one file.
 
-A server that sends a file of F bytes to N peers by itself needs N F / u seconds. Peers
-that pass it on are held by three bounds alone: the seeder has to send each byte once,
-the slowest line has to carry all of it, and what all get, all together have to send.
+A single server needs N F / u seconds to send a file of F bytes to N peers. A swarm has
+only three lower bounds: the seeder must upload each byte once, the slowest link must
+download the whole file, and the total upload capacity must cover all downloads.
 """
 
 from __future__ import annotations
@@ -22,29 +22,29 @@ from p2pkit.protocols.bittorrent.pieces import describe_bytes
 from p2pkit.sim import SimNode, Simulation
 
 LOOK_S = 5.0
-"""How often peers are asked whom they are interested in."""
+"""Interval at which the peers' interest is sampled."""
 
 LIMIT_S = 100_000.0
 PORT = 6881
 
 FILLED = 0.97
-"""Share of a line that is filled with blocks: the rest is for all other messages."""
+"""Share of the upload bandwidth used for blocks; the rest is for other messages."""
 
 
 class Spread(msgspec.Struct, frozen=True):
-    """What became of one swarm."""
+    """The results of one swarm run."""
 
-    # The shortest time in which it could have been done, see `swarm_bound_s`
+    # The lower bound on the distribution time, see `swarm_bound_s`
     bound_s: float
-    # When each leecher had the whole file, infinity if never; free riders are last
+    # Each leecher's completion time, or infinity; free riders are last
     times_s: tuple[float, ...]
-    # Share of the time that one leecher has something which another one lacks, once the
+    # Share of the time that a leecher has a piece that another lacks, measured once the
     # seeder has sent each piece
     interest: float
 
 
 def server_bound_s(size: float, peers: int, server: float) -> float:
-    """Return how long a server alone takes, whose line carries `server` bytes/s.
+    """Return the distribution time of one server that uploads `server` bytes/s.
 
     Examples
     --------
@@ -57,11 +57,11 @@ def server_bound_s(size: float, peers: int, server: float) -> float:
 def swarm_bound_s(
     size: float, server: float, uploads: Sequence[float], slowest: float = float("inf")
 ) -> float:
-    """Return how long any swarm takes at least.
+    """Return the lower bound on the distribution time of any swarm.
 
-    `size`: bytes of the file. `server`: what the seeder can send, in bytes/s.
-    `uploads`: what each of the others can. `slowest`: what the slowest of them can
-    receive.
+    `size`: bytes of the file. `server`: the seeder's upload rate, in bytes/s.
+    `uploads`: the leechers' upload rates. `slowest`: the lowest download rate of
+    any leecher.
 
     References
     ----------
@@ -87,26 +87,26 @@ def spread(
     leaves: float | None = None,
     seed: int = 7,
 ) -> Spread:
-    """Let a file go from one seeder to all, and tell how that went.
+    """Distribute a file from one seeder to all leechers; return the results.
 
     Parameters
     ----------
     leechers : int
-        How many want the file; all begin at once.
+        Number of leechers; all start at once.
     size : int
-        Bytes of the file.
+        File size in bytes.
     upload : float
-        What each leecher can send, in bytes/s; receiving has no limit.
+        Upload rate of each leecher, in bytes/s; downloads are unlimited.
     server : float, optional
-        What the seeder can; as much as the others if not given.
+        Upload rate of the seeder; by default `upload`.
     picking, choking : str
-        The strategies of all, see `BitTorrentConfig`.
+        The strategies of all peers, see `BitTorrentConfig`.
     free_riders : int
-        How many of the leechers give nothing.
+        Number of leechers that upload nothing.
     leaves : float, optional
-        When the seeder goes: after so many times what it needs to send the file once.
+        When the seeder leaves, as a multiple of its time to upload the file once.
     seed : int
-        Same seed, same run.
+        The random seed.
     """
     server = server or upload
     line = Link(latency=Constant(0.02), bandwidth=Bandwidth(upload))
@@ -135,7 +135,7 @@ def spread(
         if sim.now() >= leaves_s:
             nodes[0].stop()
             if len({one.exchange.content.pieces for one in peers[1:]}) == 1:
-                break  # all have the same, and the rest is lost
+                break  # all have the same pieces; the rest are lost
         sim.advance(LOOK_S)
         if sim.now() > size / server:
             seen += _interest([one.inspect() for one in peers[1:]])
@@ -151,16 +151,16 @@ def steady_interest(
     picking: Picking = "rarest-first",
     seed: int = 7,
 ) -> float:
-    """Return the share of time that one leecher has something which another lacks.
+    """Return the share of time that a leecher has a piece that another lacks.
 
-    The swarm is in its steady state: peers come one after the other, `leechers` in the
-    time that one takes at best, and go when they have all. One seeder stays, and has no
-    better line than they. All pick pieces, of 16 KiB, by the same rule.
+    The swarm is in a steady state: peers arrive one by one, `leechers` of them per
+    minimum download time, and leave when complete. One seeder with the same bandwidth
+    stays. All select pieces, of 16 KiB, by the same rule.
 
     References
     ----------
     .. [1] A. Legout, G. Urvoy-Keller, P. Michiardi, "Rarest First and Choke Algorithms
-       Are Enough", IMC 2006: 80 peers of 20 kB/s, each giving to 4 at a time.
+       Are Enough", IMC 2006: 80 peers of 20 kB/s, each uploading to 4 at a time.
     """
     line = Link(latency=Constant(0.02), bandwidth=Bandwidth(upload))
     sim = Simulation(seed=seed, faults=Plan((), line))
@@ -190,7 +190,7 @@ def steady_interest(
 
 
 def _interest(seen: Sequence[dict[str, Any]]) -> Iterator[float]:
-    """Yield for each leecher which share of the others has something that it lacks."""
+    """Yield for each leecher the share of the others that have a piece it lacks."""
     for one in seen:
         if one["leechers"] and one["pieces"] < one["count"]:
             yield one["interesting"] / one["leechers"]

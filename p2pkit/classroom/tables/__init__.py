@@ -1,1 +1,1 @@
-"""Published tables, measured again: a module a family of protocols."""
+"""Reproductions of published results, with one module per protocol family."""

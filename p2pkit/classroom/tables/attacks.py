@@ -1,7 +1,7 @@
-"""What an attack is worth, and what each defense is: rows with gates.
+"""Measured effectiveness of attacks and defenses, as rows with tolerances.
 
-`rows` is what ``p2pkit bench attacks`` prints. The gates are the claims of this kit,
-and closed forms where there are some.
+`rows` is what ``p2pkit bench attacks`` prints. The expected values are p2pkit's own
+claims, or closed forms where they exist.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ ALONE: dict[str, dict[str, Any]] = {
     "max_per_net": {"max_per_net": 1},
     "paths": {"paths": 3},
 }
-"""Each defense with the others off."""
+"""Settings that enable each defense on its own."""
 
 PARTS = ("siege", "switches", "grinding", "detector", "amplification")
 
@@ -59,15 +59,16 @@ def rows(
     runs: int = 5,
     seed: int = 7,
 ) -> Iterator[Row]:
-    """Measure, and yield a row a quantity, as soon as it is known.
+    """Run the experiments, yielding one row per quantity as soon as it is measured.
 
-    A variant is a ``siege`` with defenses off and on, each of the ``switches`` alone,
-    what ``grinding`` gets under BEP 42, or ``amplification``; all of these if none is
-    given. The variant ``detector`` measures the alarms for censored keys.
-    Other options are those of `Siege`, `k` is the replication factor and bucket size,
-    or several. With the carrier ``real`` each run takes a minute or two, and copies are
-    kept for 12 s if `expire_s` is not given, in virtual time for 60 s. `runs` are the
-    networks behind each row, and `seed` is the first one's.
+    The variants are ``siege`` (an eclipse with defenses off and on), ``switches`` (each
+    defense alone), ``grinding`` (under BEP 42) and ``amplification``; by default all of
+    them. The variant ``detector`` measures the alarms for censored keys.
+
+    Other options are those of `Siege`; `k` is the replication factor and bucket size,
+    or several. With the carrier ``real`` each run takes a minute or two. `expire_s`,
+    the lifetime of stored copies, defaults to 12 s there and 60 s in virtual time.
+    `runs` is the number of networks per row, and `seed` that of the first.
     """
     if variant not in (None, *PARTS):
         reason = f"a variant is one of {', '.join(PARTS)}, not {variant!r}"
@@ -124,7 +125,7 @@ def _switches(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
 
 
 def _grinding(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
-    """Compare a siege under BEP 42 with what one place in eight for each comes to."""
+    """Compare an eclipse under BEP 42 with the closed form: 8 id ranges per address."""
     expected = siege.attackers / (siege.attackers + siege.nodes / 8)
     found = [phases(seed, siege, k=k, bep42="enforce")[DURING] for seed in seeds]
     setting = f"{siege.attackers} addresses under BEP 42, k = {k}"
@@ -133,7 +134,7 @@ def _grinding(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
 
 
 def _detector(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
-    """Measure alarms on the results of lookups, in virtual time, and in the model."""
+    """Measure the detector's alarm rates, on simulated lookups and in the model."""
     setting, seeds = f"detector, k = {k}", list(seeds)
     if k not in detection.THRESHOLDS:
         reason = f"the detector has no threshold for k = {k}: use --k 8 or --k 20"
@@ -156,7 +157,7 @@ def _detector(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
 def alarm_rate(seed: int, sybils: int, bits: int, nodes: int, **settings: Any) -> float:
     """Return the share of keys for which a lookup's result raises an alarm.
 
-    Without `sybils` it is 200 random keys; else one key, whose first `bits` they share.
+    Uses 200 random keys without `sybils`; else one whose first `bits` they share.
     """
     rng, alarms = seeded(seed, "keys"), []
     with at_rest(Kademlia, nodes, seed, **settings) as cluster:

@@ -1,8 +1,8 @@
-"""The numbers of HyParView, Plumtree and Cyclon, measured again.
+"""Reproduction of the published results of HyParView, Plumtree and Cyclon.
 
-`rows` is what ``p2pkit bench broadcast`` prints. What was published for 10,000 nodes is
-beside runs of 10,000 nodes; at any other size stands what a random regular graph of the
-same size gives in the same place.
+`rows` is what ``p2pkit bench broadcast`` prints. Runs of 10,000 nodes are compared with
+the published values; runs of any other size are compared with a random regular graph of
+the same size.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from p2pkit.observe import views
 from p2pkit.protocols import HyParView
 
 NODES, FEWER = 10_000, 1000
-"""Nodes in the paper, and those that rows are measured at which take many overlays."""
+"""The paper's network size, and a smaller one for rows that need many overlays."""
 
 LEITAO, IDEAL = "Leitao et al. 2007", "random regular graph of this size"
 PATH, CLUSTERING, LAST_HOP = 6.39, 0.00092, 9.0
 
 UNREPAIRED = {0.3: 0.998, 0.5: 0.956, 0.7: 0.416, 0.8: 0.002}
-"""What hangs together of 10,000 nodes when a share dies, re-run apart from us."""
+"""Largest component of 10,000 nodes by share of failures, from an independent rerun."""
 
 CYCLON = {"clustering": 0.0068, "path": 2.60}
 SHARES = (0.3, 0.5, 0.7, 0.8, 0.9)
@@ -36,12 +36,12 @@ LEFT, EXACT = Gate(0.06, 0.06, is_share=False), Gate(0.0, 0.0)
 STABLE, FLOOD = Gate(inf, 0.05, is_share=False), Gate(0.05, 0.05)
 
 BROADCASTS, GRAPHS = 5, 20
-"""Broadcasts behind a mean of last hops, and graphs behind what stands in for one."""
+"""Broadcasts per mean of the last hop, and random graphs per baseline value."""
 
 JITTER_S = 2.0
-"""Seconds within which half of all nodes join at once. In the paper they come one after
-the other; where a thousand come in a tenth of a second, the walks of newcomers end at
-each other, and clustering is many times that of a random graph."""
+"""Seconds over which the concurrent joins of half of all nodes are spread. In the paper
+nodes join one by one; if a thousand join within 0.1 s, their random walks end at each
+other, and clustering is many times that of a random graph."""
 
 
 def rows(
@@ -51,18 +51,18 @@ def rows(
     runs: int | None = None,
     seed: int = 1,
 ) -> Iterator[Row]:
-    """Measure, and yield a row a quantity, as soon as it is known.
+    """Run the experiments, yielding one row per quantity as soon as it is measured.
 
-    All `VARIANTS` if none is given. `sites` are nodes: 10,000 for the overlay's shape
-    and 1,000 for all others if not given; ten thousand take some minutes a run. `share`
-    is how many die, of all, for ``survival`` and ``unrepaired``. `runs`, at least 2,
-    are behind each value, and `seed` is the first one's.
+    By default all `VARIANTS` run. `sites` is the number of nodes: by default 10,000 for
+    the overlay's shape (some minutes per run) and 1,000 for the rest. `share` is the
+    fraction of nodes that fail, for ``survival`` and ``unrepaired``. `runs` is the
+    number of runs per value, at least 2, and `seed` that of the first.
     """
     return measured(VARIANTS, variant, runs, seed, sites=sites, share=share)
 
 
 def overlay(asked: Asked) -> Iterator[Row]:
-    """Yield the shape of a HyParView overlay, and how far a flood goes in it."""
+    """Yield the shape of a HyParView overlay, and the hop count of a flood in it."""
     for n in asked.sites or (NODES,):
         seeds = asked.seeds(2)
         found = [_shape_and_hops(seed, n) for seed in seeds]
@@ -83,7 +83,7 @@ def overlay(asked: Asked) -> Iterator[Row]:
 
 
 def survival(asked: Asked) -> Iterator[Row]:
-    """Yield how many survivors of a catastrophe broadcasts reach after one repair."""
+    """Yield the share of survivors reached after a mass failure and one repair."""
     for n in asked.sites or (FEWER,):
         for share in asked.share or SHARES:
             found = [
@@ -95,7 +95,7 @@ def survival(asked: Asked) -> Iterator[Row]:
 
 
 def unrepaired(asked: Asked) -> Iterator[Row]:
-    """Yield how many survivors hang together without any repair."""
+    """Yield the share of survivors in the largest component, without repair."""
     for n in asked.sites or (FEWER,):
         for share in asked.share or SHARES:
             found = [
@@ -112,7 +112,7 @@ def unrepaired(asked: Asked) -> Iterator[Row]:
 
 
 def tree(asked: Asked) -> Iterator[Row]:
-    """Yield what Plumtree's first broadcast costs, and what its stable tree does."""
+    """Yield the cost of Plumtree's first broadcast, and of those on its stable tree."""
     for n in asked.sites or (FEWER,):
         grown = [experiments.tree_growth(seed, n) for seed in asked.seeds(3)]
         what = f"Plumtree, {n:,} nodes"
@@ -153,7 +153,7 @@ def _shape_and_hops(seed: int, n: int) -> tuple[views.Shape, float]:
 
 def _graph(seed: int, n: int, degree: int) -> nx.Graph[str]:
     most = min(degree, n - 1)
-    most -= n * most % 2  # no graph has an odd number of ends
+    most -= n * most % 2  # the sum of degrees must be even
     links = topologies.regular(n, most, seed)
     return nx.Graph((str(a), str(b)) for a, b in links)
 
@@ -164,7 +164,7 @@ def _ideal(seed: int, n: int, degree: int) -> tuple[float, float]:
 
 
 def _giant(seed: int, n: int, share: float) -> float:
-    """Return the largest part of a regular graph when a share of its nodes is gone."""
+    """Return the largest component's share of a regular graph after node failures."""
     graph = _graph(seed, n, HyParView.Config().active)
     gone = seeded(seed, "dead").sample(list(graph), round(share * n))
     graph.remove_nodes_from(gone)

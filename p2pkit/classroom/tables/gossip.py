@@ -1,7 +1,7 @@
-"""The tables of Demers et al. and of those after them, measured again.
+"""Reproduction of the tables of Demers et al. and of later results on gossip.
 
-`rows` is what ``p2pkit bench gossip`` prints. A variant is named by words, such as
-``push-feedback-counter``; what the papers have no value for is run all the same, and
+`rows` is what ``p2pkit bench gossip`` prints. A variant is named by keywords, such as
+``push-feedback-counter``. Variants without a published value still run, and are
 compared with a closed form where there is one.
 """
 
@@ -59,13 +59,13 @@ WORDS: dict[str, dict[str, Any]] = {
     "noreset": {"reset": False},
     "inturn": {"stagger": 1.0, "synchronous": False},
 }
-"""What each word of a variant sets."""
+"""The settings that each keyword of a variant selects."""
 
 OTHERS = ("rounds", "endgame", "averaging", "naive")
 SHARE, MEETING, EXTRA = Gate(0.1, 0.1), Gate(0.05, 0.05), Gate(0.0, 1.5, False)
 
 NEVER_SEEN = 3.0
-"""What was not seen in n cases has a chance below 3 / n, 95 times of 100."""
+"""The rule of three: an event unseen in n trials has p < 3 / n, at 95 % confidence."""
 
 
 def rows(
@@ -132,10 +132,10 @@ def settings_of(variant: str) -> dict[str, Any]:
 def paper_rows(
     what: str, runs: Sequence[Epidemic], printed: tuple[str, str, str] | None
 ) -> Iterator[Row]:
-    """Yield what runs gave beside what was printed, if anything was, and t_ave.
+    """Yield the measured values beside the published ones, if any, and t_ave.
 
-    The recalled t_ave of tables 1 and 2 lies some rounds above what any run gives, so
-    it is not judged.
+    The t_ave of tables 1 and 2, quoted from memory, is several rounds above any run's,
+    so it is not checked.
     """
     values = (
         [one.residue for one in runs],
@@ -171,7 +171,7 @@ def _closed_forms(
 
 
 def _rounds(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
-    """Yield the rounds until all know, if nobody ever loses interest."""
+    """Yield the rounds until all sites are informed, if none ever stops spreading."""
     for mode, source in (
         ("push", "log2 n + ln n (Pittel 1987)"),
         ("push-pull", "log3 n + ln ln n (Karp et al. 2000)"),
@@ -186,7 +186,7 @@ def _rounds(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
 
 
 def _endgame(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
-    """Yield what one round leaves of the few that are unaware."""
+    """Yield the uninformed share after one more round, when few are uninformed."""
     n, share = sites or 4 * SITES, 0.05
     laws = {"pull": (share**2, "p^2"), "push": (share / e, "p / e")}
     for mode, (law, source) in laws.items():
@@ -214,7 +214,7 @@ def _averaging(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
 
 
 def _naive(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
-    """Yield the residue of naive gossip, and how often it dies at once."""
+    """Yield the residue of naive gossip, and how often it dies out early."""
     n = sites or SITES
     for tellings in (2.0, 3.0, 4.0):
         law = residue_of(tellings)
@@ -229,7 +229,7 @@ def _naive(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
 
 
 def residue_of(c: float) -> float:
-    """Return the least root of s = exp(-c (1 - s)).
+    """Return the smallest root of s = exp(-c (1 - s)).
 
     It is the share of sites outside the giant component of a random graph with c links
     from each, and what Demers et al. derive for push with feedback, with c = k + 1.

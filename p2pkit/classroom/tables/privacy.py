@@ -29,17 +29,18 @@ CROWDS = {
     (20, 4): (0.089, 0.156, 0.230, 0.305),
     (20, 2): (0.030, 0.055, 0.086, 0.120),
 }
-"""By honest members and spies: how often the sender is seen twice in 3 to 6 paths."""
+"""By (honest members, spies): probability of seeing the sender twice in 3 to 6
+paths."""
 
 ONION_NODES, ROUNDS = 30, 8
 
 
 class StrictRow(Row):
-    """A row that is judged by its mean, not by its confidence interval."""
+    """A row that is checked by its mean, not by its confidence interval."""
 
     @property
     def ok(self) -> bool | None:
-        """Whether the mean is within the gate; None where nothing is judged."""
+        """Whether the mean is within the gate; None if the row is not checked."""
         return Row(**vars(self) | {"error": 0.0}).ok
 
 
@@ -87,7 +88,8 @@ def _diffusion(asked: Asked) -> Iterator[Row]:
         for name in privacy.Accuracy._fields:
             before, after = ([getattr(x, name) for x in it] for it in (plain, stems))
             yield _row(setting, f"diffusion's {name}", before)
-            # A tenth less, since "no more" would pass half the time without any stem.
+            # Require 10 % less: "at most equal" would pass half the time without a
+            # stem.
             law = 0.9 * fmean(before), "90 % of diffusion's", Gate(inf, 0.0)
             yield _row(setting, f"Dandelion's {name}", after, *law)
 
@@ -105,7 +107,7 @@ def _crowds(asked: Asked) -> Iterator[Row]:
 
 def _circuits(asked: Asked) -> Iterator[Row]:
     for p in asked.spies or (0.3,):
-        c, n = round(p * ONION_NODES), ONION_NODES - 2  # the two ends are no relays
+        c, n = round(p * ONION_NODES), ONION_NODES - 2  # the endpoints are not relays
         if c < 2:
             reason = f"spies={p} is {c} of {ONION_NODES} nodes: a circuit has two ends"
             raise LabError(reason)
@@ -116,7 +118,8 @@ def _circuits(asked: Asked) -> Iterator[Row]:
             True: (entry * (1 - (1 - last) ** ROUNDS), "c/n (1 - (1 - (c-1)/(n-1))^r)"),
         }
         for guards, law in laws.items():
-            # Of one user's share of compromised circuits, relative to its mean squared.
+            # Variance of one user's share of compromised circuits, over its squared
+            # mean.
             variance = 1 / (both * ROUNDS) + guards * (1 / entry - 1)
             seeds = asked.seeds(ceil(1000 * variance / (ONION_NODES - c - 1)))
             found = [privacy.circuits(x, p, guards, ROUNDS, ONION_NODES) for x in seeds]

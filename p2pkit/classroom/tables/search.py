@@ -1,7 +1,7 @@
-"""Published figures of unstructured search, measured again.
+"""Reproduction of published results on unstructured search.
 
-`rows` is what ``p2pkit bench search`` prints. With other parameters than the published
-ones the same is run, and compared with closed forms where they hold.
+`rows` is what ``p2pkit bench search`` prints. With parameters other than the published
+ones, the results are compared with closed forms where those apply.
 """
 
 from __future__ import annotations
@@ -29,10 +29,9 @@ COVERAGE = {
     8: (92.0, 23_100.0, 61.0),
     9: (99.0, 29_400.0, 67.0),
 }
-"""Of 10,000 nodes with 4 links on average, for each TTL: per cent of the nodes reached,
-messages, per cent of those that were duplicates. They are means of some floods each,
-and at TTL 6 one differs from the next by 15 points: over many askers and graphs the
-mean there is 38 to 39."""
+"""By TTL, for 10,000 nodes of mean degree 4: percent of nodes reached, messages, and
+percent duplicates. Each is the mean of a few floods, and at TTL 6 floods differ by 15
+points: over many sources and graphs the mean there is 38 to 39."""
 
 FOUND = {
     ("32 walkers", 0.01): (217.0, 5.0),
@@ -42,11 +41,11 @@ FOUND = {
     ("expanding ring", 0.005): (843.0, None),
     ("expanding ring", 0.001): (5_684.0, None),
 }
-"""On the same graph, for a way to search and the share of nodes that have the file:
-messages, and hops to the first that has it."""
+"""By search method and replication ratio, on the same graph: messages, and hops to the
+first node with the file."""
 
 GRAPH_SOURCES = 200
-"""Askers whose floods are read from the graph, beside those that servents flood for."""
+"""Number of sources whose floods are computed from the graph instead of simulated."""
 
 POINTS, TENTH, FIFTH = Gate(3, 3, is_share=False), Gate(0.1, 0.1), Gate(0.2, 0.2)
 CLOSE, EXACT = Gate(0.05, 0.05), Gate(0, 0)
@@ -75,7 +74,7 @@ def rows(
         ``coverage`` of floods, the same in a ``tree``, ``walks`` against an expanding
         ring, or replication ``strategies``; all if not given.
     nodes, degree : int, float
-        How many nodes, and links of each on average.
+        The number of nodes, and their mean degree.
     kind : str, optional
         The network, see `search_experiments.network`; ``random``, and for strategies
         ``regular``, if not given.
@@ -97,7 +96,7 @@ def rows(
     Raises
     ------
     LabError
-        If there is no such variant, or one run alone was asked for.
+        If there is no such variant, or `runs` is less than 2.
     """
     if variant not in (None, *PARTS) or (runs is not None and runs < 2):
         reason = f"a variant is one of {', '.join(PARTS)}, and runs are at least 2, "
@@ -182,7 +181,7 @@ def _walks(
 def _beside(
     way: str, share: float, net: dict[str, Any], late: dict[str, Any]
 ) -> tuple[str, float | None, float | None]:
-    """Return a source, and its messages and hops, as far as it has any."""
+    """Return a reference source with its messages and hops, where it has values."""
     if way == "1 walker" and net["kind"] in ("random", "regular"):
         return "nodes / copies", None, 1 / share
     if _is_published(net) and not late:
@@ -193,9 +192,9 @@ def _beside(
 def _strategies(
     seed: int, runs: int, net: dict[str, Any], what: dict[str, Any]
 ) -> Iterator[Row]:
-    """Yield the mean search for each strategy, beside its closed form.
+    """Yield the mean search length of each strategy, beside its closed form.
 
-    It holds where bounds do not bind: no file wanted on more nodes than there are.
+    The closed form holds only if no file needs more copies than there are nodes.
     """
     popularity, per_node = zipf(what["files"], what["exponent"]), what["copies"]
     root = sum(map(sqrt, popularity)) ** 2 / per_node
@@ -225,10 +224,10 @@ def _grouped(
 
 
 def _ratio(floods: Sequence[tuple[float, int]]) -> list[float]:
-    """Return, a flood each, values whose mean is the per cent wasted of all together.
+    """Return one value per flood; their mean is the overall percentage of duplicates.
 
-    A mean of shares would count a flood that hardly got anywhere as much as one that
-    reached all; what each adds to the whole has the spread of the ratio estimator.
+    A plain mean of shares would weight a tiny flood as much as one that reached all
+    nodes. These linearized values have the variance of the ratio estimator.
     """
     mean = fmean(messages for _, messages in floods)
     whole = fmean(wasted * messages for wasted, messages in floods) / mean

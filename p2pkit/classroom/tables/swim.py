@@ -1,7 +1,7 @@
-"""The numbers of SWIM, memberlist and Lifeguard, measured again.
+"""Reproduction of the published results of SWIM, memberlist and Lifeguard.
 
-`rows` is what ``p2pkit bench swim`` prints. Each variant is one quantity that a paper
-or a closed form has a value for, at any size, loss and number of helpers.
+`rows` is what ``p2pkit bench swim`` prints. Each variant measures one quantity with a
+published value or a closed form, at any size, loss rate and number of helpers.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ AT_MOST, AT_LEAST = Gate(inf, 0.0, is_share=False), Gate(0.0, inf, is_share=Fals
 MEASURES = ("local_health", "confirmations", "buddy")
 
 PATIENT: dict[str, Any] = {"hearsay": True, "suspicion_mult": 5}
-"""As in the paper on Lifeguard: its alpha is 5, and its beta 6."""
+"""The settings of the Lifeguard paper: alpha is 5, and beta is 6."""
 
 ALARMS, LEAST_PERIODS, MOST_PERIODS = 240, 60, 4000
-"""False alarms to be expected in all runs together, and periods of one run: not so few
-that the last period's probes, which are not over yet, count for much."""
+"""Target number of false alarms over all runs, and bounds on the periods per run: long
+enough that the unfinished probes of the last period are negligible."""
 
 NEVER_SEEN = 3.0
-"""What was not seen in n cases has a chance below 3 / n, 95 times of 100."""
+"""The rule of three: an event unseen in n trials has p < 3 / n, at 95 % confidence."""
 
 PRESETS: dict[str, dict[str, float]] = {
     "lan": {
@@ -44,7 +44,7 @@ PRESETS: dict[str, dict[str, float]] = {
         "push_pull_s": 60.0, "suspicion_mult": 6,
     },
 }  # fmt: skip
-"""memberlist's settings for one site, and for sites far apart where they differ."""
+"""memberlist's LAN settings, and its WAN settings where they differ."""
 
 
 def rows(
@@ -55,19 +55,18 @@ def rows(
     runs: int | None = None,
     seed: int = 1,
 ) -> Iterator[Row]:
-    """Measure, and yield a row a quantity, as soon as it is known.
+    """Run the experiments, yielding one row per quantity as soon as it is measured.
 
-    All `VARIANTS` if none is given, with the members (`sites`) of the published rows.
-    `k` is the paper's: helpers that ping for another; for ``confirmations`` how many
-    are needed. `loss` is the odds that a datagram is lost, for ``false-alarms``.
-    `runs`, at least 2, are behind each value, and `seed` is the first one's; of
-    detections they are deaths.
+    By default all `VARIANTS` run, with the published group sizes (`sites`). `k` is the
+    number of indirect probes, as in the paper, or of required ``confirmations``. `loss`
+    is the packet loss probability for ``false-alarms``. `runs` is the number of runs
+    per value (crashes, for detection times), at least 2; `seed` is that of the first.
     """
     return measured(VARIANTS, variant, runs, seed, sites=sites, k=k, loss=loss)
 
 
 def first_detection(asked: Asked) -> Iterator[Row]:
-    """Yield the periods until somebody notices a death; the published gate."""
+    """Yield the periods until a crash is first detected, against the closed form."""
     deaths = asked.runs or 400
     for n in asked.sites or (8, 32, 128, 256):
         law = 1 / (1 - (1 - 1 / (n - 1)) ** (n - 1)) if n > 2 else 1.0
@@ -78,7 +77,7 @@ def first_detection(asked: Asked) -> Iterator[Row]:
 
 
 def in_turn(asked: Asked) -> Iterator[Row]:
-    """Yield the longest time that probing in turn takes."""
+    """Yield the worst-case detection time of round-robin probing."""
     deaths = asked.runs or 200
     for n in asked.sites or (8, 32):
         waited = swim.first_detection(n, deaths, asked.seed, round_robin=True)
@@ -90,7 +89,7 @@ def in_turn(asked: Asked) -> Iterator[Row]:
 
 
 def false_alarms(asked: Asked) -> Iterator[Row]:
-    """Yield how often a living member is taken for dead; the published gate."""
+    """Yield the false positive rate, against the paper's closed form."""
     for n in asked.sites or (32,):
         for loss in asked.loss or (0.05, 0.10):
             for k in asked.k or (0, 1, 3):
@@ -110,7 +109,7 @@ def _false_alarms(n: int, loss: float, k: int, seeds: range) -> Row:
 
 
 def load(asked: Asked) -> Iterator[Row]:
-    """Yield what a member sends, and how that grows with the cluster."""
+    """Yield the message load per member, and its growth with the group size."""
     sizes = asked.sites or (8, 32, 128)
     sent = {n: [swim.load(n, 30, seed) for seed in asked.seeds(3)] for n in sizes}
     for n, found in sent.items():
@@ -127,7 +126,7 @@ def load(asked: Asked) -> Iterator[Row]:
 
 
 def suspicion(asked: Asked) -> Iterator[Row]:
-    """Yield how long a suspicion lasts before a member is buried."""
+    """Yield how long a suspicion lasts before a member is declared dead."""
     config = SwimConfig()
     for n in asked.sites or (3, 10, 100):
         deaths = [swim.death(n, seed, **swim.PAPER) for seed in asked.seeds(3)]
@@ -138,7 +137,7 @@ def suspicion(asked: Asked) -> Iterator[Row]:
 
 
 def confirmations(asked: Asked) -> Iterator[Row]:
-    """Yield how Lifeguard's suspicion shrinks with each that confirms it."""
+    """Yield how Lifeguard's suspicion timeout shrinks with each confirmation."""
     for needed in asked.k or (2, 3):
         config = SwimConfig(suspicion_mult=needed + 2)
         least_s = (needed + 2) * config.probe_s
@@ -152,7 +151,7 @@ def confirmations(asked: Asked) -> Iterator[Row]:
 
 
 def _lasted_s(config: SwimConfig, confirmed: int, seed: int) -> float:
-    """Return how long a suspicion lasts that others confirm at once."""
+    """Return how long a suspicion lasts after `confirmed` immediate confirmations."""
     group, ended = swim.Group(2, seed), []
     ctx = group.nodes[0].protocol.ctx
     one = Suspicion(ctx, config, 10, "first", lambda: ended.append(ctx.now()))
@@ -165,7 +164,7 @@ def _lasted_s(config: SwimConfig, confirmed: int, seed: int) -> float:
 
 
 def copies(asked: Asked) -> Iterator[Row]:
-    """Yield how often one member sends a claim before it forgets it."""
+    """Yield how many times a member retransmits an update before dropping it."""
     mult = SwimConfig().retransmit_mult
     for n in asked.sites or (9, 10, 99, 100):
         queue, sent = Queue(), 0
@@ -178,10 +177,10 @@ def copies(asked: Asked) -> Iterator[Row]:
 
 
 def spread(asked: Asked) -> Iterator[Row]:
-    """Yield how many hear of a death if claims travel on probes alone.
+    """Yield the share that learns of a crash if updates only piggyback on probes.
 
-    memberlist counts digits where the paper has a natural logarithm: copies by the
-    digit are 1 / ln 10 of the paper's lambda each.
+    memberlist uses log10 where the paper uses ln, so its retransmit multiplier
+    corresponds to a lambda of multiplier / ln 10.
     """
     lam = SwimConfig().retransmit_mult / log(10)
     for n in asked.sites or (64,):
@@ -195,7 +194,7 @@ def spread(asked: Asked) -> Iterator[Row]:
 
 
 def presets(asked: Asked) -> Iterator[Row]:
-    """Yield memberlist's settings, and ours of the same name."""
+    """Yield our presets beside memberlist's settings of the same name."""
     for name, published in PRESETS.items():
         ours = getattr(SwimConfig, name)()
         for field, value in published.items():
@@ -204,7 +203,7 @@ def presets(asked: Asked) -> Iterator[Row]:
 
 
 def lifeguard(asked: Asked) -> Iterator[Row]:
-    """Yield the false deaths around slow members, with Lifeguard and without."""
+    """Yield the false positives caused by slow members, with and without Lifeguard."""
     seeds, without = asked.seeds(10), dict.fromkeys(MEASURES, False)
     for n in asked.sites or (32,):
         slow = max(1, n // 8)

@@ -1,9 +1,10 @@
-"""The numbers of Vivaldi, measured again on networks whose round trips are known.
+"""Reproduction of Vivaldi's accuracy on networks with known round-trip times.
 
-`rows` is what ``p2pkit bench vivaldi`` prints. serf's own tests hold its coordinates
-against five such truths, with one seed each; the limits were set so that this seed
-passes, and other seeds often do not. So the median of many seeds is judged here, and it
-may be half as much again. The truths are functions, for any size and any round trips.
+`rows` is what ``p2pkit bench vivaldi`` prints. serf's tests check its coordinates
+against five such RTT matrices, with one seed each; the limits were set so that this
+seed passes, and other seeds often do not. So this module checks the median of many
+seeds against 1.5 times the limit. The matrices can be generated for any size and any
+RTTs.
 """
 
 from __future__ import annotations
@@ -24,19 +25,19 @@ from p2pkit.protocols.vivaldi import Position, VivaldiConfig, distance_s
 from p2pkit.protocols.vivaldi.coordinate import LEAST_S
 
 Truth = list[list[float]]
-"""Round trips in seconds from each node to each; the same both ways, 0 to itself."""
+"""A symmetric matrix of round-trip times in seconds, with a zero diagonal."""
 
 RUNS, CYCLES = 21, 1000
-"""Of ``split``, a quarter of the runs ends otherwise than the rest: each site falls
-into a point and leaves its round trips to the adjustments, which is wrong by twenty
-times as much. Fewer runs, or an even number, would leave its median to chance."""
+"""In ``split``, a quarter of the runs converge differently: each site collapses to a
+point and leaves its RTTs to the adjustment terms, with twenty times the error. With
+fewer runs, or an even number, the median would be unreliable."""
 
 SLACK = 0.5
-"""What the median may be above serf's limits, as a share of them."""
+"""How far the median may exceed serf's limits, relative to them."""
 
 
 def truth(nodes: int, rtt_s: Callable[[int, int], float]) -> Truth:
-    """Return the matrix of a function that is asked once for each two nodes."""
+    """Return the RTT matrix of a function that is called once per pair of nodes."""
     matrix = [[0.0] * nodes for _ in range(nodes)]
     for i, j in combinations(range(nodes), 2):
         matrix[i][j] = matrix[j][i] = rtt_s(i, j)
@@ -44,7 +45,7 @@ def truth(nodes: int, rtt_s: Callable[[int, int], float]) -> Truth:
 
 
 def line(nodes: int, spacing_s: float, *_: object) -> Truth:
-    """Return nodes in a row.
+    """Return the RTT matrix of equally spaced nodes on a line.
 
     Examples
     --------
@@ -55,23 +56,23 @@ def line(nodes: int, spacing_s: float, *_: object) -> Truth:
 
 
 def grid(nodes: int, spacing_s: float, *_: object) -> Truth:
-    """Return nodes on a square grid, row by row; the last row may be short."""
+    """Return the RTT matrix of a square grid; the last row may be incomplete."""
     side = max(isqrt(nodes), 1)
     places = [divmod(number, side) for number in range(nodes)]
     return truth(nodes, lambda i, j: dist(places[i], places[j]) * spacing_s)
 
 
 def split(nodes: int, wan_s: float, lan_s: float, _rng: object = None) -> Truth:
-    """Return two sites: `lan_s` to everybody, and `wan_s` more to the other site."""
+    """Return the RTTs of two sites: `lan_s`, plus `wan_s` between the sites."""
     half = nodes // 2
     return truth(nodes, lambda i, j: lan_s + wan_s * ((i <= half) != (j <= half)))
 
 
 def circle(nodes: int, radius_s: float, *_: object) -> Truth:
-    """Return a circle around a node that is as far again as it should be.
+    """Return the RTTs of a circle whose center node is twice the radius away.
 
-    The first node has `radius_s` to the circle and as much of a last mile of its own:
-    no place in the plane fits, but a height does.
+    The first node is `radius_s` from the circle, plus an equally long access link: no
+    position in the plane fits that, but a height does.
     """
 
     def rtt_s(i: int, j: int) -> float:
@@ -85,19 +86,19 @@ def circle(nodes: int, radius_s: float, *_: object) -> Truth:
 
 
 def random(nodes: int, mean_s: float, deviation_s: float, rng: Rng) -> Truth:
-    """Return normally distributed round trips, which fit into no space at all."""
+    """Return normally distributed RTTs, which no metric space can embed exactly."""
     return truth(nodes, lambda i, j: max(rng.gauss(mean_s, deviation_s), LEAST_S))
 
 
 def diamond(nodes: int, side_s: float, *_: object) -> Truth:
-    """Return nodes at one distance, but those of even number farther apart."""
+    """Return equal RTTs, except for longer ones between even-numbered nodes."""
     return truth(
         nodes, lambda i, j: side_s * (sqrt(2.0) if i % 2 == j % 2 == 0 else 1.0)
     )
 
 
 class Case(Struct, frozen=True):
-    """A truth as serf measures it: sizes, seconds, and the limits of its errors."""
+    """One of serf's test cases: an RTT generator, its parameters and error limits."""
 
     make: Callable[[int, float, float, Rng], Truth]
     nodes: int
@@ -115,19 +116,19 @@ CASES = {
     "circle": Case(circle, 25, 0.1, dimensions=2, mean_limit=0.0028, max_limit=0.064),
     "random": Case(random, 25, 0.1, 0.01, mean_limit=0.075, max_limit=0.33),
 }
-"""serf's five: what is far, and near where that is another number, in seconds."""
+"""serf's five cases, with the long RTT and any separate short one in seconds."""
 
 AGAIN = {
     "line": 0.0023, "grid": 0.0012, "split": 0.000053, "circle": 0.0034,
     "random": 0.050,
 }  # fmt: skip
-"""Medians of the mean error over ten seeds, of another program of the same rules."""
+"""Median over ten seeds of the mean error of an independent implementation."""
 
 
 def run(nodes: Sequence[Position], matrix: Truth, cycles: int, rng: Rng) -> None:
-    """Let everybody measure one other in each cycle.
+    """Run `cycles` cycles in which every node measures the RTT to one random peer.
 
-    As in serf: they do so in turn, and who draws itself sits out.
+    As in serf, nodes act in turn, and a node that draws itself skips the cycle.
     """
     for _ in range(cycles):
         for i, node in enumerate(nodes):
@@ -137,7 +138,7 @@ def run(nodes: Sequence[Position], matrix: Truth, cycles: int, rng: Rng) -> None
 
 
 def errors(nodes: Sequence[Position], matrix: Truth) -> list[float]:
-    """Return how wrong each pair's distance is, relative to its round trip."""
+    """Return the relative error of the predicted RTT of each pair of nodes."""
     found = []
     for i, j in combinations(range(len(nodes)), 2):
         told_s = distance_s(nodes[i].coordinate, nodes[j].coordinate)
@@ -155,13 +156,12 @@ def rows(
     runs: int = RUNS,
     seed: int = 1,
 ) -> Iterator[Row]:
-    """Measure, and yield a row a quantity, as soon as it is known.
+    """Run the experiments, yielding one row per quantity as soon as it is measured.
 
-    All `VARIANTS` if none is given. So many `nodes` measure for so many `cycles`; both
-    are as published if not given. `far_s` is the spacing, radius, or mean in seconds,
-    and `near_s` what the sites of ``split`` have within, or the deviation of
-    ``random``. The space has `dimensions` beside the height. `runs` are behind each
-    median, and `seed` is the first one's.
+    By default all `VARIANTS` run, with the published `nodes` and `cycles`. `far_s` is
+    the spacing, radius or mean in seconds; `near_s` is the RTT within a site of
+    ``split``, or the deviation of ``random``. `dimensions` excludes the height. `runs`
+    is the number of runs per median, and `seed` that of the first.
     """
     names = chosen(variant, VARIANTS, None)
     given = (nodes, cycles, far_s, dimensions, runs)
@@ -177,7 +177,7 @@ def rows(
 def _case(
     name: str, changes: dict[str, Any], cycles: int | None, seeds: range
 ) -> Iterator[Row]:
-    """Yield the errors on one of the five truths."""
+    """Yield the errors for one of the five cases."""
     published, count = CASES[name], cycles or CYCLES
     case = replace(published, **changes)
     is_published = (case, count) == (published, CYCLES)
@@ -220,7 +220,7 @@ def _limited(what: str, quantity: str, value: float, limit: float | None) -> Row
 def _heights(
     what: str, settled: list[list[Position]], radius_s: float, is_published: bool
 ) -> Iterator[Row]:
-    """Yield how high the node stands that fits nowhere, and how high the others do."""
+    """Yield the errors in the heights of the circle's center node and of the others."""
     highest = [max(n.coordinate.height_s for n in one[1:]) for one in settled]
     middle = [one[0].coordinate.height_s for one in settled]
     missing = abs(1.0 - median(middle) / radius_s)
@@ -232,7 +232,7 @@ def _heights(
 def _drift(
     name: str, changes: dict[str, Any], cycles: int | None, seeds: range
 ) -> Iterator[Row]:
-    """Yield how far gravity brings the middle of all nodes back to the origin."""
+    """Yield how far gravity pulls the center of all nodes back to the origin."""
     case = replace(DRIFT, **changes)
     count = cycles or DRIFT_CYCLES
     remains = [_drifted(case, count, seed) for seed in seeds]
@@ -245,7 +245,7 @@ def _drift(
 
 
 def _drifted(case: Case, cycles: int, seed: int) -> float:
-    """Return what is left of the way to the origin, of nodes that begin beside it."""
+    """Return the share of the center's offset that remains after `cycles` cycles."""
     rng, matrix, nodes = _begun(case, seed)
     for node, place in zip(nodes, cycle(CORNERS), strict=False):
         padded = (*place, *[0.0] * case.dimensions)[: case.dimensions]
@@ -258,7 +258,7 @@ def _drifted(case: Case, cycles: int, seed: int) -> float:
 
 
 def _off_center_s(nodes: Sequence[Position]) -> float:
-    """Return how far the middle of what the nodes span is from the origin."""
+    """Return the distance from the origin to the center of the nodes' bounding box."""
     axes = zip(*(node.coordinate.vector for node in nodes), strict=True)
     return sqrt(sum(((min(axis) + max(axis)) / 2.0) ** 2 for axis in axes))
 
@@ -267,10 +267,10 @@ DRIFT = Case(diamond, 4, 0.5, dimensions=2)
 DRIFT_CYCLES = 10_000
 
 CORNERS = ((0.0, 0.0), (0.0, 1.0), (1.0, 1.0), (1.0, 1.0))
-"""Where nodes begin whose drift is measured; the last two, as in serf, in one place."""
+"""Initial positions in the drift test; as in serf, the last two coincide."""
 
 VARIANTS: dict[str, Callable[..., Iterator[Row]]] = {
     **dict.fromkeys(CASES, _case),
     "drift": _drift,
 }
-"""What ``--variant`` may name."""
+"""The valid values of ``--variant``, with the function for each."""

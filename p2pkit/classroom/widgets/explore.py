@@ -72,7 +72,7 @@ class Explore:
         return {name: values[index] for (name, values), index in pairs}
 
     def moves(self) -> list[Position]:
-        """Return the positions that one slider's move reaches from the start."""
+        """Return the positions that differ from the start in exactly one slider."""
         return [
             (*self.start[:slider], index, *self.start[slider + 1 :])
             for slider, values in enumerate(self.sliders.values())
@@ -81,7 +81,7 @@ class Explore:
         ]
 
     def plot(self, position: Position) -> str:
-        """Return the plot at a position as HTML, from the cache if it is there."""
+        """Return the plot at a position as HTML, using the cache."""
         if position not in self._cache:
             figure = load("matplotlib.figure", "view").Figure((7.0, 3.4), dpi=100)
             self.draw(figure.subplots(), **self.values(position))
@@ -91,11 +91,11 @@ class Explore:
         return self._cache[position]
 
     def widget(self) -> Any:
-        """Return the live form."""
+        """Return the interactive ipywidgets version."""
         return _Live(self).box
 
     def static_html(self) -> str:
-        """Return the form without scripts: the plot at the start, and the ranges."""
+        """Return HTML without scripts: the initial plot and the sliders' ranges."""
         start = self.values(self.start)
         ranges = "; ".join(
             f"{name} = {_label(start[name])} ({', '.join(map(_label, values))})"
@@ -105,7 +105,7 @@ class Explore:
         return output.framed("explore", said + self.plot(self.start))
 
     def site_html(self) -> str:
-        """Return the form for a page without a kernel: sliders over stored plots."""
+        """Return HTML for a page without a kernel: sliders over precomputed plots."""
         sizes = [len(values) for values in self.sliders.values()]
         is_whole = math.prod(sizes) <= MAX_SITE_FRAMES
         positions = (
@@ -132,7 +132,7 @@ class _StaleError(Exception):
 
 
 class _Live:
-    """The sliders of an `Explore`, and the thread that follows them."""
+    """The sliders of an `Explore`, and the thread that redraws its plot."""
 
     def __init__(self, explore: Explore) -> None:
         widgets = load("ipywidgets", "notebook")
@@ -168,7 +168,7 @@ class _Live:
                 threading.Thread(target=self._follow, daemon=True).start()
 
     def _follow(self) -> None:
-        """Run until the plot is that of the sliders' position."""
+        """Redraw until the plot matches the sliders' current position."""
         while True:
             position = self._position()
             self._bar.value, self._bar.layout.visibility = 0, "visible"

@@ -1,4 +1,4 @@
-"""What both widgets put into a cell: HTML pieces, and the choice among three forms.
+"""Cell output of both widgets: HTML helpers, and the choice among three renderings.
 
 A reader with a kernel gets ipywidgets. A program that runs the notebook (nbval,
 nbconvert) gets HTML without scripts, which GitHub and an untrusted notebook show too.
@@ -34,12 +34,12 @@ def display(
     site: Callable[[], str],
     live: Callable[[], Any],
 ) -> None:
-    """Show the form that fits the reader; `text` is for those without HTML."""
+    """Display the rendering that suits the front end; `text` is the plain fallback."""
     html = site() if os.environ.get(SITE_VARIABLE) == "1" else static()
     bundle = {"text/plain": text, "text/html": html}
     shell = notebook()
     if shell is not None and has_front_end(shell):
-        # By this mark the server extension shows the HTML once the kernel is gone.
+        # This marker lets the server extension show the HTML after the kernel exits.
         mark = f'class="p2pkit-still" data-view="widget" data-process="{os.getpid()}"'
         bundle["text/html"] = f"<div {mark}>{html}</div>"
         bundle = {**live()._repr_mimebundle_(), **bundle}
@@ -47,26 +47,26 @@ def display(
 
 
 def framed(kind: str, html: str) -> str:
-    """Return HTML with the bar at its left that marks a widget."""
+    """Wrap HTML in the left border that marks a widget."""
     style = f"border-left:{BORDER};padding:{PADDING}"
     return f'<div class="p2pkit-{kind}" style="{style}">{html}</div>'
 
 
 def column(kind: str, children: list[Any]) -> Any:
-    """Return ipywidgets one below the other, with the same bar as `framed`."""
+    """Stack ipywidgets vertically, with the same border as `framed`."""
     layout = {"border_left": BORDER, "padding": PADDING}
     box = load("ipywidgets", "notebook").VBox(children, layout=layout)
     return box.add_class(f"p2pkit-{kind}")
 
 
 def prose(html: str = "") -> Any:
-    """Return an HTML widget that is set like a Markdown cell."""
+    """Return an HTML widget styled like a Markdown cell."""
     widget = load("ipywidgets", "notebook").HTML(html)
     return widget.add_class("jp-RenderedHTMLCommon")
 
 
 def markdown(text: str) -> str:
-    """Render Markdown; HTML in it stays text."""
+    """Render Markdown, escaping any HTML in it."""
     parser = load("markdown_it", "notebook").MarkdownIt("commonmark", {"html": False})
     return f'<div style="line-height:1.5">{parser.enable("table").render(text)}</div>'
 
@@ -89,7 +89,7 @@ def as_html(value: Any) -> str:
         return str(html)
     if isinstance(value, Diagram):
         return value.html()
-    if isinstance(value, list | tuple):  # after that: a picture may be a named tuple
+    if isinstance(value, list | tuple):  # last: a picture may be a named tuple
         return "".join(as_html(one) for one in value)
     if hasattr(figure := getattr(value, "figure", value), "savefig"):
         if pyplot := sys.modules.get("matplotlib.pyplot"):

@@ -72,7 +72,7 @@ class Predict:
         output.display(repr(self), self.static_html, self.site_html, self.widget)
 
     def widget(self) -> Any:
-        """Return the live form."""
+        """Return the interactive ipywidgets version."""
         widgets = load("ipywidgets", "notebook")
         button = widgets.Button(description="Reveal", button_style="primary")
         if self.choices:
@@ -97,7 +97,7 @@ class Predict:
                 below.value = "<p>Enter a number first, such as 12 or 0.5.</p>"
 
         def catch_up(_: object) -> None:
-            if button.disabled:  # the click has overtaken the last keystrokes
+            if button.disabled:  # the click arrived before the last keystrokes
                 reveal()
 
         button.on_click(reveal)
@@ -105,7 +105,7 @@ class Predict:
         return output.column("predict", [output.prose(self._asked()), *controls, below])
 
     def static_html(self) -> str:
-        """Return the form without scripts: the answer is folded."""
+        """Return HTML without scripts, with the answer collapsed."""
         items = "".join(f"<li>{escape(one)}</li>" for one in self.choices)
         choices = f"<ul>{items}</ul>" if items else ""
         summary = "<summary>Make your guess, then open the answer</summary>"
@@ -113,7 +113,7 @@ class Predict:
         return output.framed("predict", self._asked() + choices + folded)
 
     def site_html(self) -> str:
-        """Return the form for a page without a kernel: it takes a guess by itself."""
+        """Return HTML for a page without a kernel, with a script that takes a guess."""
         fields = "".join(
             f'<label><input type="radio" name="guess" value="{escape(one)}" required> '
             f"{escape(one)}</label><br>"
