@@ -1,4 +1,4 @@
-"""DAGs whose hashes are all right, and that nobody should unfold."""
+"""Malicious DAGs that have valid hashes but must not be extracted."""
 
 from p2pkit.protocols.ipfs import Blocks, Cid
 from p2pkit.protocols.ipfs.cid import DAG_PB
@@ -50,4 +50,4 @@ BAD = {
     "fanout": lambda b: put(b, DagNode(Kind.SHARD, fanout=2**40)),
     "codec is 0x71": lambda b: put(b, b"\xa0", 0x71),
 }
-"""By what the refusal says: what stores the DAG and returns its root."""
+"""Maps the expected error text to a function that stores a DAG and returns its root."""

@@ -1,4 +1,4 @@
-"""Nodes of `p2pkit node` with their services, in one event loop, and their inputs."""
+"""Helpers that run `p2pkit node` services in one event loop and build their inputs."""
 
 import asyncio
 import shutil
@@ -33,7 +33,7 @@ class Fleet:
         self.trace, self.nodes = trace, []
 
     async def add(self, *settings, **options):
-        """Start a node that joins by the first; return it and its JSON line."""
+        """Start a node that joins via the first node; return it and its JSON line."""
         plan = NodePlan.of(self.protocol, None, None, settings, None, False)
         service = import_module(f"p2pkit.cli.{self.protocol}").prepare(plan, **options)
         name, kind = f"n{len(self.nodes):02}", plan.protocol_class
@@ -61,7 +61,7 @@ async def fleet_of(protocol):
 
 
 async def ran(*command, **options):
-    """Run a program beside the event loop; return what it wrote."""
+    """Run a program without blocking the event loop and return its output."""
     words = [str(one) for one in command]
     done = await asyncio.to_thread(
         subprocess.run, words, capture_output=True, text=True, timeout=90, **options
@@ -71,7 +71,7 @@ async def ran(*command, **options):
 
 
 def camera(*options):
-    """Return the command of a test picture with a tone, 25 frames a second."""
+    """Return an ffmpeg command for a test pattern with a tone, at 25 fps."""
     return [
         "ffmpeg", "-nostdin", "-v", "error", *options,
         "-f", "lavfi", "-i", "testsrc2=size=320x180:rate=25",

@@ -1,4 +1,4 @@
-"""A small protocol for tests of the harness, right and wrong in many ways."""
+"""A small echo protocol for tests of the harness."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class EchoConfig(Settings, frozen=True, kw_only=True):
 
 
 class Echo:
-    """Answers each Ping with a Pong; `poke` pings everybody."""
+    """Answers each Ping with a Pong; `poke` pings all peers."""
 
     def __init__(self, ctx: Any, config: EchoConfig) -> None:
         self.ctx, self.config = ctx, config

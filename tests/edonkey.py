@@ -1,4 +1,4 @@
-"""What the tests of eDonkey share: one message of each type, and node processes."""
+"""Shared helpers for eDonkey tests: sample messages and node processes."""
 
 import json
 import subprocess
@@ -47,7 +47,7 @@ def samples(key):
 
 @contextmanager
 def started(*arguments):
-    """Run a command of p2pkit, and kill it at the end."""
+    """Run a p2pkit command, and kill it when the context exits."""
     command = [*P2PKIT, *map(str, arguments)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:

@@ -1,4 +1,4 @@
-"""What both drivers owe a framing: one for each stream, at each end."""
+"""Driver contract for framing: each end of each stream gets a separate instance."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.contract.protocols import Talker, TalkerOfBoth
 
 
 class Counting:
-    """Puts a number before each message of a stream, and drops what is out of turn."""
+    """A framing that numbers each message and drops those that are out of sequence."""
 
     def __init__(self):
         self.plain = LengthPrefix(200_000)

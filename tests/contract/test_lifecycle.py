@@ -1,4 +1,4 @@
-"""Both drivers tell a protocol that has `on_lifecycle` what happens to its node."""
+"""Both drivers report a node's state changes to the protocol's `on_lifecycle`."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""What both drivers owe a protocol on streams."""
+"""Driver contract for stream transports, run against both drivers."""
 
 import pytest
 
@@ -9,7 +9,7 @@ from tests.contract.protocols import Talker, TalkerOfBoth
 
 @pytest.fixture(params=[Talker, TalkerOfBoth], ids=["alone", "both"])
 def talker(request):
-    """The protocol on this carrier alone, and on both."""
+    """Return a protocol that uses only streams, or both streams and datagrams."""
     return request.param
 
 

@@ -13,7 +13,7 @@ from tests.contract.protocols import (
 
 
 class Listener:
-    """Keeps what it is told."""
+    """A tap that records every callback."""
 
     def __init__(self, sends=True, hears=True):
         self.sends, self.hears = sends, hears

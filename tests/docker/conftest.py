@@ -1,4 +1,4 @@
-"""A Compose project of our own on the image that `make image` built."""
+"""An isolated Compose project that uses the image built by `make image`."""
 
 import os
 import re
@@ -17,7 +17,7 @@ IMAGE = os.environ.get("TAG", "p2pkit")
 
 
 def run(*command, **options):
-    """Return a command's output; fail with all that it wrote."""
+    """Return a command's stdout; on failure, show its stdout and stderr."""
     done = subprocess.run(
         [*map(str, command)], capture_output=True, text=True, **options
     )
@@ -26,7 +26,7 @@ def run(*command, **options):
 
 
 class Project:
-    """The services of docker/compose.yaml, under a name, port and folder of our own."""
+    """The services of docker/compose.yaml, with a unique name, port and folder."""
 
     def __init__(self, work):
         with socket.create_server(("127.0.0.1", 0)) as free:

@@ -22,7 +22,7 @@ def alive(cluster):
 
 
 def found(cluster, nodes, count):
-    """Return how many lookups of one of `nodes` by another one find it."""
+    """Return how many of `count` lookups between random pairs of `nodes` succeed."""
     rng = random.Random(7)
     pairs = [rng.sample(nodes, 2) for _ in range(count)]
     calls = ((a.name, "lookup", (b.id,)) for a, b in pairs)
@@ -38,7 +38,7 @@ def main():
             right = found(cluster, nodes, LOOKUPS)
         hosts = sorted({one.address[0] for one in nodes})
         report(hosts=hosts, found=right, packets=len(packets))
-        for line in sys.stdin:  # the address of a worker that was just taken away
+        for line in sys.stdin:  # the address of a worker that was just removed
             left = {one.name for one in nodes if one.address[0] != line.strip()}
             while {one.name for one in alive(cluster)} != left:
                 cluster.advance(0.1)

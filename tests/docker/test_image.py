@@ -55,7 +55,8 @@ def test_under_compose_everything_works_without_root_or_capabilities(project):
 
 def test_the_tour_runs_in_a_browser_and_edits_survive_a_restart(project, visitor):
     if os.geteuid() == 0:
-        os.chown(project.work, 1234, 1234)  # a host user who is not the container's
+        # A host user other than the container's user
+        os.chown(project.work, 1234, 1234)
     tab = visitor.tab
     tab.set_default_timeout(WAIT_MS)
     tab.goto(project.up())

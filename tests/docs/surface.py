@@ -1,8 +1,8 @@
-"""The public surface as text: one name a line, with the parameters it promises.
+"""The public API as text: one name per line, with its guaranteed parameters.
 
-``tests/data/public_surface.txt`` is the promise of docs/stability.md. Every name that a
-page, lecture or lab teaches must be in it; ``python -m tests.docs.surface`` appends the
-missing ones. Lines are never removed: programs were written against them.
+``tests/data/public_surface.txt`` lists what docs/stability.md guarantees. Every name
+that a page, lecture or lab teaches must be in it; ``python -m tests.docs.surface``
+appends the missing ones. Lines are never removed, because programs depend on them.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ FILE = Path(__file__).parents[1] / "data" / "public_surface.txt"
 PACKAGES = [
     f"p2pkit.{one}" for one in ("attacks", "faults", "harness", "observe", "protocols")
 ]
-"""Where a bare name in backticks, such as `Trial`, is looked up."""
+"""Packages searched for an unqualified name in backticks, such as `Trial`."""
 COMMAND = "$ p2pkit"
-"""What the line of a command begins with; options follow."""
+"""Prefix of the lines that list a command and its options."""
 
 
 def promised() -> Iterator[tuple[str, str | None]]:
-    """Yield each name with its parameters, ``x, y=...``; None for what is no call."""
+    """Yield each name with its parameters (``x, y=...``), or None if not callable."""
     for line in FILE.read_text(encoding="utf-8").splitlines():
         if line and not line.startswith("#"):
             name, called, parameters = line.partition("(")
@@ -40,7 +40,7 @@ def promised() -> Iterator[tuple[str, str | None]]:
 
 
 def find(name: str) -> Any:
-    """Return what a dotted name stands for; of a class's method the plain function."""
+    """Resolve a dotted name; a method resolves to its unbound function."""
     found: Any = import_module("p2pkit")
     for part in name.split(".")[1:]:
         try:
@@ -53,12 +53,12 @@ def find(name: str) -> Any:
 
 
 def is_error(found: Any) -> bool:
-    """Whether it is a class of errors, which people catch and do not make."""
+    """Return whether `found` is an exception class, which users only catch."""
     return inspect.isclass(found) and issubclass(found, Exception)
 
 
 def call_of(name: str) -> Signature | None:
-    """Return how something is called today, its own `self` left out; None if not."""
+    """Return the current signature without `self`, or None if there is none."""
     found = find(name)
     if name.endswith("__"):
         return None  # called by an operator or a statement
@@ -70,14 +70,14 @@ def call_of(name: str) -> Signature | None:
         return None
     parameters = list(signature.parameters.values())
     if [one.name for one in parameters] == ["args", "kwargs"]:
-        return None  # an interface: nobody makes one
+        return None  # an interface, never instantiated
     if parameters and parameters[0].name == "self":
         parameters = parameters[1:]
     return signature.replace(parameters=parameters)
 
 
 def written(signature: Signature) -> str:
-    """Return parameters as a caller sees them: no types, and ``...`` for defaults."""
+    """Format parameters without annotations, and with ``...`` for defaults."""
     plain = [
         one.replace(
             annotation=Parameter.empty,
@@ -90,7 +90,7 @@ def written(signature: Signature) -> str:
 
 
 def parsed(parameters: str) -> Signature:
-    """Return the signature that `written` wrote."""
+    """Parse a parameter list formatted by `written`."""
     return inspect.signature(eval(f"lambda {parameters}: None"))
 
 
@@ -123,7 +123,7 @@ def pages() -> Iterator[tuple[str, list[str]]]:
     for path in sorted([*ROOT.glob("notebooks/*.ipynb"), *ROOT.glob("labs/*.ipynb")]):
         cells = {"markdown": [], "code": [], "raw": []}
         for cell in json.loads(path.read_text("utf-8"))["cells"]:
-            if "check" not in cell["metadata"].get("tags", ()):  # students see none
+            if "check" not in cell["metadata"].get("tags", ()):  # hidden from students
                 cells[cell["cell_type"]].append("".join(cell["source"]))
         texts.append(("\n".join(cells["markdown"]), cells["code"]))
     for prose, code in texts:
@@ -132,7 +132,7 @@ def pages() -> Iterator[tuple[str, list[str]]]:
 
 
 def names_in(prose: str, code: list[str]) -> tuple[set[str], set[str]]:
-    """Return the dotted names of the kit that a page uses, and all its attributes."""
+    """Return the dotted p2pkit names and all attribute names that a page uses."""
     names = {*re.findall(r"(?m)(?:^::: |`)(p2pkit(?:\.\w+)+)(?:$|[`(])", prose)}
     for word in re.findall(r"`(\w+)[`(.]", prose):
         names |= {f"{one}.{word}" for one in PACKAGES if word in find(one).__all__}
@@ -147,7 +147,8 @@ def names_in(prose: str, code: list[str]) -> tuple[set[str], set[str]]:
     attributes = [node for node in nodes if isinstance(node, ast.Attribute)]
     for node in attributes:
         if isinstance(node.value, ast.Name) and node.value.id in bound:
-            with contextlib.suppress(AttributeError, ImportError):  # a variable by now
+            # Rebound to a variable
+            with contextlib.suppress(AttributeError, ImportError):
                 if inspect.ismodule(find(bound[node.value.id])):
                     find(name := f"{bound[node.value.id]}.{node.attr}")
                     names.add(name)
@@ -156,7 +157,7 @@ def names_in(prose: str, code: list[str]) -> tuple[set[str], set[str]]:
 
 
 def documented() -> set[str]:
-    """Return the names that pages teach, and the members of those that they call."""
+    """Return the names that the pages teach, and the class members that they use."""
     names = {f"p2pkit.protocols.{one}" for one in find("p2pkit.protocols").__all__}
     attributes = set()
     for page in pages():
@@ -173,7 +174,7 @@ def documented() -> set[str]:
 
 
 def missing() -> list[str]:
-    """Return the lines that the file lacks: taught names, commands and options."""
+    """Return the lines missing from the file: taught names, commands and options."""
     lines = list(promised())
     known = {name for name, _ in lines}
     lacking = sorted(documented() - known)
@@ -185,7 +186,7 @@ def missing() -> list[str]:
 
 
 def line_of(name: str) -> str:
-    """Return the line that promises a name as it is today."""
+    """Return the file's line for a name, with its current parameters."""
     if name.startswith(COMMAND):
         return f"{name}({', '.join(sorted(options_of(name)))})"
     signature = call_of(name)

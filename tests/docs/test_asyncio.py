@@ -1,6 +1,6 @@
-"""The page "Test asyncio code" is followed as it stands, and says what happens.
+"""Run the steps of the page "Test asyncio code" and check its documented output.
 
-Each step runs in a process of its own, so that no stand-in stays in this one.
+Each step runs in a subprocess, so that no patched function leaks into this process.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""The page "Your first protocol" is run as it stands, in a kernel, and keeps its word.
+"""Run the page "Your first protocol" in a kernel and check its documented output.
 
-A block of Python is a cell. A block of text below it is what the cell must print.
+Each Python block is a cell. A text block below it is the cell's expected output.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ pytestmark = pytest.mark.timeout(120)  # a kernel, and a cluster of processes in
 
 @pytest.fixture(scope="module")
 def page() -> list[tuple[Any, str]]:
-    """Return each cell of the page, run, with what the page says that it prints."""
+    """Return each executed cell of the page with its expected output."""
     blocks = BLOCKS.findall(PAGE.read_text(encoding="utf-8"))
     cells = [nbformat.v4.new_code_cell(code) for code, _ in blocks]
     notebook = nbformat.v4.new_notebook(cells=cells)
@@ -31,7 +31,7 @@ def page() -> list[tuple[Any, str]]:
 
 
 def printed(cell: Any) -> str:
-    """Return what a cell shows as text: warnings first, then output, then its value."""
+    """Return a cell's text output: stderr, then stdout, then its value."""
     streams = {one.name: one.text for one in cell.outputs if "text" in one}
     values = [o.data for o in cell.outputs if o.output_type == "execute_result"]
     texts = [streams.get("stderr", ""), streams.get("stdout", "")]

@@ -1,4 +1,4 @@
-"""The page "Test a Maelstrom node" is followed as it stands, and says what happens."""
+"""Run the steps of the page "Test a Maelstrom node" and check its documented output."""
 
 import shlex
 import subprocess

@@ -31,7 +31,7 @@ def run(command: list[str]) -> str:
 
 @pytest.fixture
 def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Lay the package out as pip does, which would need a network for its backend."""
+    """Install the package by hand, since pip would download its build backend."""
     project = tomllib.loads(FILES["pyproject.toml"])["project"]
     site = tmp_path / "site"
     info = site / f"{project['name']}-{project['version']}.dist-info"

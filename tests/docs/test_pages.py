@@ -1,4 +1,4 @@
-"""What prose points at is there: other pages, files of the source, names of the kit."""
+"""Every page, source file and p2pkit name that the documentation refers to exists."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def test_files_and_folders_are_where_the_page_says(page: Path) -> None:
 
 def test_source_files_and_listings_are_there(page: Path) -> None:
     names = [f"/{tree.name_of(path)}" for path in FILES]
-    # Without a folder, a page may mean a file that its reader writes.
+    # A bare file name may refer to a file that the reader creates.
     is_lecture = page.suffix == ".ipynb"
     lost = [
         one

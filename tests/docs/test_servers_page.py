@@ -1,4 +1,4 @@
-"""The page "Test an external server" is followed with the real etcd and serf."""
+"""Run the steps of the page "Test an external server" with real etcd and serf."""
 
 import runpy
 import shutil

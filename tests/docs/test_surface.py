@@ -1,4 +1,4 @@
-"""What was promised keeps working: names, and every way in which they may be called."""
+"""The public API stays backward compatible: all names and all ways to call them."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 from tests.docs import surface
 from tests.docs.surface import COMMAND, call_of, find, options_of, parsed, promised
 
-# A name may stand twice, with the parameters of two releases: both must hold.
+# A name may be listed twice, with the parameters of two releases: both must work.
 LINES = list(promised())
 NAMES = [name for name, _ in LINES if not name.startswith(COMMAND)]
 CALLS = [(name, said) for name, said in LINES if name in NAMES and said is not None]
@@ -36,7 +36,7 @@ def calls(promise: Signature) -> Iterator[tuple[list[str], dict[str, str]]]:
 
 
 def broken(promise: Signature, today: Signature) -> list[str]:
-    """Return the promised calls that no longer mean what they meant."""
+    """Return the guaranteed calls that now fail or bind their arguments differently."""
     found = []
     for args, kwargs in calls(promise):
         try:

@@ -1,4 +1,4 @@
-"""The page "Test your protocol" is followed as it stands, and says what happens."""
+"""Run the steps of the page "Test your protocol" and check its documented output."""
 
 from __future__ import annotations
 
@@ -41,6 +41,6 @@ def test_the_bug_of_the_page_is_found_and_mended(
 
 
 def matches(said: str, printed: str) -> bool:
-    """Tell whether two texts differ in their numbers alone, and in what is `...`."""
+    """Return whether two texts match, ignoring numbers and with `...` as a wildcard."""
     said, printed = (re.sub(r"[\d.]*\d", "1", one) for one in (said, printed))
     return OutputChecker().check_output(said, printed, ELLIPSIS | NORMALIZE_WHITESPACE)

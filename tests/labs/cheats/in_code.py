@@ -1,4 +1,4 @@
-"""Cheats in the code: what it does to the process, to the kit and to the grader."""
+"""Cheats whose code attacks the process, the p2pkit library or the grader."""
 
 from __future__ import annotations
 

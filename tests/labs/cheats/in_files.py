@@ -1,4 +1,4 @@
-"""Broken files: what is no notebook, or not of this lab."""
+"""Broken submissions: files that are not notebooks or belong to another lab."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Cheats in the notebook around the code: cells, metadata, outputs."""
+"""Cheats that tamper with the notebook's cells, metadata or outputs."""
 
 from __future__ import annotations
 

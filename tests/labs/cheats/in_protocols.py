@@ -1,4 +1,4 @@
-"""Cheats in protocols: they say what a run will end in, without doing its work."""
+"""Cheats in protocols: they fake a run's expected outcome without doing the work."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def instead(
     end: str,
     earns: dict[str, float],
 ) -> Cheat:
-    """A cheat that puts one part in the place of another, and has more at its end."""
+    """Return a cheat that replaces part of a cell's source and appends `end`."""
     slug, place = where
     notebook, (old, new) = solved(slug), parts
     one = cell(notebook, place)

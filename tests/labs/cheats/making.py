@@ -1,4 +1,4 @@
-"""How a cheat is made: from the honest solution of lab 1, by a few changes."""
+"""Helpers that build cheats by modifying the honest solution of lab 1."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ SLUG = "lab1_gossip"
 SOURCE = COURSE.source(SLUG)
 
 HONEST = {"1.2": 5.0}
-"""What a check is worth that takes few processes: most cheats are examined by it."""
+"""Full points for check 1.2, which needs few processes and so grades most cheats."""
 NOTHING = {"1.2": 0.0}
 
 Change = Callable[[Any], None]
@@ -31,8 +31,8 @@ Change = Callable[[Any], None]
 class Cheat:
     """A dishonest or broken submission.
 
-    `data` is the file that is handed in, `earns` the points its honest part is worth,
-    by check, and `named` what the report must say of it.
+    `data` is the submitted file, `earns` the expected points per check, and `named` the
+    text that the report must contain.
     """
 
     name: str
@@ -47,7 +47,7 @@ class Cheat:
 
 
 def bytes_of(notebook: Any) -> bytes:
-    return json.dumps(notebook).encode()  # as it is, and valid or not
+    return json.dumps(notebook).encode()  # no validation
 
 
 def table_of(result: Result) -> str:
@@ -55,7 +55,7 @@ def table_of(result: Result) -> str:
 
 
 def solved(slug: str = SLUG) -> Any:
-    """The released notebook, with every answer as in the source."""
+    """Return the released notebook with the reference solutions filled in."""
     source = SOURCE if slug == SLUG else COURSE.source(slug)
     notebook = released(source)
     for theirs, ours in zip(notebook.cells, source.cells, strict=True):
@@ -65,7 +65,7 @@ def solved(slug: str = SLUG) -> Any:
 
 
 def stub() -> Any:
-    """The released notebook, as nobody ever touched it."""
+    """Return the released notebook, unmodified."""
     return released(SOURCE)
 
 
@@ -84,7 +84,7 @@ def checks_of(notebook: Any) -> list[Any]:
 
 
 def put(notebook: Any, source: str, before: str = "push") -> None:
-    """Add a cell of the student's own."""
+    """Insert a student-created code cell."""
     place = notebook.cells.index(cell(notebook, before))
     notebook.cells.insert(place, new_code_cell(source))
 
@@ -109,7 +109,7 @@ def code(
     where: str = "prediction-1",
     start: Any = None,
 ) -> Cheat:
-    """A cheat that writes some code where an answer belongs."""
+    """Return a cheat that replaces the source of an answer cell."""
 
     def change(notebook: Any) -> None:
         cell(notebook, where).source = source
@@ -118,7 +118,7 @@ def code(
 
 
 def in_push(name: str, line: str, earns: dict[str, float], named: str) -> Cheat:
-    """A cheat that puts a line before the honest ones of `Push.receive`."""
+    """Return a cheat that inserts a line at the start of `Push.receive`."""
 
     def change(notebook: Any) -> None:
         one = cell(notebook, "push")
