@@ -1,4 +1,4 @@
-"""The report of a failing run shows what is needed to name its cause."""
+"""The report of a failing run has enough detail to identify the cause."""
 
 import re
 from html import unescape

@@ -1,4 +1,4 @@
-"""The same seed gives the same overlay, searches and bytes; another seed others."""
+"""The seed alone determines the overlay, the searches and the bytes sent."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ print(trace.digest(), sim.wire_digest, len(trace))
 
 
 def digests(seed: int, hash_seed: int) -> list[str]:
-    """Return the digests of one run in a process of its own."""
+    """Run the scenario in a subprocess and return its digests."""
     environment = os.environ | {
         "PYTHONHASHSEED": str(hash_seed),
         "PYTHONPATH": str(ROOT),

@@ -1,4 +1,4 @@
-"""What a flood costs and finds, against the graph it runs on."""
+"""The cost and reach of a flood, compared with the overlay graph."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ SMALL = st.integers(2, 24)
 
 
 def flood(graph: nx.Graph, seed: int) -> tuple[int, int]:
-    """Ask once on a graph; return the questions sent and the servents that heard."""
+    """Flood one query; return the number of messages sent and of servents reached."""
     with Cluster(
         Gnutella, nodes=len(graph), carrier="virtual", seed=seed, topology=graph,
         grow=False, ttl=255, max_ttl=255, progress="none", max_links=64,

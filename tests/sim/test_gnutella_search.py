@@ -1,4 +1,4 @@
-"""Searching in virtual time: each rule against the graph it runs on."""
+"""Each search rule in virtual time, checked against the overlay graph."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ N = 60
 
 
 def overlay(graph: nx.Graph, seed: int = 7, **settings: Any) -> Cluster:
-    """Return servents that are linked as a graph says, and settle."""
+    """Return a cluster of servents linked like `graph`, after the handshakes."""
     cluster = Cluster(
         Gnutella, nodes=len(graph), carrier="virtual", seed=seed, topology=graph,
         grow=False, progress="none", max_links=64, **settings,
@@ -102,7 +102,7 @@ def test_walkers_end_soon_after_enough_was_found() -> None:
         cluster[0].search("everywhere", rule=RandomWalk(walkers=16))
         cluster.advance(5)
 
-        # Each walker is on its way until it asks at home, every fourth step.
+        # Each walker runs until it checks back with the origin, every fourth step.
         assert 16 <= sent(cluster) <= 16 * 4
 
 
@@ -114,7 +114,7 @@ def test_a_walk_ends_with_its_steps_and_costs_one_message_each() -> None:
         assert cluster[0].search("nothing", rule=rule) == []
 
         assert sent(cluster) == 5 * 40
-        # At its fourth, eighth, ... but not its last step each asks, unless at home.
+        # Walkers check back every fourth step, except at the last or at the origin.
         assert sent(cluster, "Vendor") <= 2 * 5 * 9
 
 
@@ -133,7 +133,7 @@ def test_walkers_whose_home_is_gone_end() -> None:
 
 
 def share_of_steps(graph: nx.Graph, bias: float, some: list[int]) -> float:
-    """Walk a graph itself, never straight back; return the share of steps to `some`."""
+    """Return the share of a non-backtracking walk's steps that land on `some`."""
     rng, steps, visits = random.Random(7), 50_000, 0
     at, before = 150, None
     for _ in range(steps):

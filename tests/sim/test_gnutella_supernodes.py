@@ -1,4 +1,4 @@
-"""Ultrapeers and leaves: who is which, who is asked what, who stands in for whom."""
+"""Ultrapeers and leaves: role election, query routing and failover."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def network(nodes: int, seed: int, **settings: Any) -> Cluster:
 
 
 def numbers(cluster: Cluster, role: str) -> list[int]:
-    """Return who of the living has a role."""
+    """Return the indices of the live nodes that have `role`."""
     alive = [i for i, one in enumerate(cluster) if one.state == "alive"]
     return [i for i in alive if cluster[i].inspect()["role"] == role]
 
@@ -50,7 +50,7 @@ def test_a_few_are_elected_and_all_others_are_their_leaves(seed: int) -> None:
         assert {details[i]["ultrapeers"] for i in leaves} == {3}
         assert all(0 < details[i]["leaves"] <= 32 for i in ultrapeers)
         held = sum(details[i]["leaves"] for i in ultrapeers)
-        assert held == 3 * len(leaves)  # both ends of each link see it alike
+        assert held == 3 * len(leaves)  # both ends agree on each link
         linked = {
             (cluster[i].address, edge.to.address)
             for i in ultrapeers
@@ -65,7 +65,7 @@ def test_only_fast_lines_are_elected(seed: int) -> None:
     lines = {"speeds_kbit": (56, 56, 10_000), "min_speed_kbit": 1000}
     with network(60, seed, **lines) as cluster:
         speeds = {i: cluster[i].inspect()["speed_kbit"] for i in range(60)}
-        elected = set(numbers(cluster, ULTRAPEER)) - {0}  # who founds it, must
+        elected = set(numbers(cluster, ULTRAPEER)) - {0}  # the founder is forced
 
         assert elected
         assert {speeds[i] for i in elected} == {10_000}
@@ -135,7 +135,8 @@ def test_what_a_leaf_shares_later_is_found_and_what_it_withdraws_is_not() -> Non
         before = sent(cluster, "Query")
         assert cluster[other].search("late news", rule="flood") == []
         ultrapeers = len(numbers(cluster, ULTRAPEER))
-        # No leaf was asked: only ultrapeers among themselves, and by the asker.
+        # No leaf was queried: messages went only from the searcher or an ultrapeer to
+        # ultrapeers.
         assert sent(cluster, "Query") - before <= 3 + ultrapeers * (ultrapeers - 1)
 
 
@@ -155,7 +156,7 @@ def test_dynamic_querying_pays_less_for_what_is_common(seed: int) -> None:
             costs[rule] = sent(cluster, "Query") - before
 
         assert costs["dynamic"] < costs["flood"] / 3
-        assert len(cluster[asker].search("single")) == 1  # rare, and found as well
+        assert len(cluster[asker].search("single")) == 1  # a rare file is found too
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -204,7 +205,7 @@ def test_a_bootstrap_node_takes_nobody_and_names_ultrapeers() -> None:
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_crawler_knows_the_size_within_five_percent(seed: int) -> None:
     with network(200, seed) as cluster:
-        cluster[0].take_role("bootstrap")  # it has no links, so it may ask anybody
+        cluster[0].take_role("bootstrap")  # no links, so it can crawl any node
         cluster.advance(20)
 
         def ask(peer: Address) -> tuple[Address, ...]:

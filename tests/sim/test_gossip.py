@@ -1,4 +1,4 @@
-"""Gossip at the size of the papers: their tables, and the switches that spoil them."""
+"""Gossip at the papers' sizes: their tables, and settings that deviate from them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.sizes import large, thorough
 
 ROOT = Path(__file__).parents[2]
 RUNS = 5
-"""Of a thousand sites each: the errors of chance are part of each row's gate."""
+"""Runs of 1,000 sites each; each row's tolerance includes the sampling error."""
 
 CASES = [
     (name, k) if k == 2 else large(name, k)
@@ -90,7 +90,7 @@ def test_on_a_ring_a_rumor_dies_that_would_cross_a_complete_graph():
 def test_naive_gossip_dies_at_once_now_and_then():
     died = [naive(seed, 200, tellings=1.5).coverage < 0.1 for seed in range(60)]
 
-    # The odds are the residue's, 0.42 for 1.5 tellings; an error of 0.06.
+    # The probability equals the residue: 0.42 for a fanout of 1.5; standard error 0.06.
     assert sum(died) / 60 == pytest.approx(0.42, abs=0.2)
 
 
@@ -206,7 +206,7 @@ def test_the_same_seed_gives_the_same_run_to_the_byte():
     first, again, other = digests(7, 1), digests(7, 4242), digests(8, 1)
 
     assert first == again
-    # The wire of each protocol depends on the seed; some event traces may not.
+    # The wire digest of each protocol depends on the seed; some event traces may not.
     assert all(a != b for a, b in zip(first[1::2], other[1::2], strict=True))
 
 

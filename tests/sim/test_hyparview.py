@@ -1,4 +1,4 @@
-"""HyParView overlays: nearly random regular graphs that survive catastrophes."""
+"""HyParView overlays are nearly random regular graphs that survive mass failures."""
 
 import statistics
 
@@ -13,9 +13,9 @@ from p2pkit.protocols.hyparview.messages import Neighbor
 from tests.membership import Network
 from tests.sizes import large
 
-SETTLE_S = 50  # five shuffles of everybody
+SETTLE_S = 50  # five shuffles per node
 SEEDS = (1, 2, 3)
-FEW, MANY = 300, 600  # nodes of an overlay in which some are to die
+FEW, MANY = 300, 600  # overlay sizes for the mass failure tests
 
 
 @pytest.fixture(scope="module")
@@ -37,7 +37,7 @@ def survivors(nodes, share, seed, repair=True):
 
 
 def reach(network, broadcasts=5):
-    """Return the share of the survivors that broadcasts of theirs reach, on average."""
+    """Return the mean share of survivors reached by broadcasts from survivors."""
     shares = []
     for node in network.rng.sample(network.alive(), broadcasts):
         number = node.protocol.broadcast(b"are you there")
@@ -47,7 +47,7 @@ def reach(network, broadcasts=5):
 
 
 def giant_share(nodes, share, seed):
-    """Return what flooding reaches on average of a 5-regular graph when nodes die."""
+    """Return the mean reach of a flood on a 5-regular graph after node failures."""
     graph = nx.Graph(topologies.regular(nodes, 5, seed))
     rng = nx.utils.create_py_random_state(seed)
     dead = rng.sample(range(nodes), round(share * nodes))
@@ -76,8 +76,8 @@ def test_active_views_are_symmetric_full_and_join_all(thousand):
     assert views.filled(thousand, 30, "passive").share > 0.9
 
 
-# Yardstick: a random 5-regular graph of as many nodes; at 10,000 nodes, where the paper
-# has 6.39, the benchmark compares. Published gate: 3 %.
+# Baseline: a random 5-regular graph of the same size. The benchmark compares at 10,000
+# nodes, where the paper reports 6.39. Published tolerance: 3 %.
 def test_paths_are_those_of_a_random_regular_graph_within_three_percent(thousand):
     ideal = nx.Graph(topologies.regular(1000, 5, 7))
 
@@ -110,10 +110,10 @@ def test_healthy_nodes_refuse_nothing_of_each_other(thousand):
     assert thousand.rejected() == {}
 
 
-LONG = pytest.mark.timeout(90)  # three networks of 600 nodes each, settled
+LONG = pytest.mark.timeout(90)  # builds three networks of 600 nodes each
 
 
-# Published gate: at least 0.99 of the survivors after one reactive pass, up to 90 %.
+# Published threshold: 0.99 of survivors after one reactive pass, up to 90 % failures.
 @LONG
 @pytest.mark.parametrize(
     ("nodes", "share", "seeds"),
@@ -128,8 +128,8 @@ def test_after_repair_broadcasts_reach_all_survivors(nodes, share, seeds):
     assert statistics.mean(reached) >= 0.99, f"seeds {seeds}: {reached}"
 
 
-# Published for 10,000 nodes: .998, .956, .416, .002. Here against the same accident on
-# random regular graphs of 1,000, where the giant part is less sharp.
+# Published for 10,000 nodes: .998, .956, .416, .002. Here the baseline is the same
+# failure on random regular graphs of equal size, where the threshold is less sharp.
 @LONG
 @pytest.mark.parametrize(
     ("nodes", "share", "margin", "seeds"),
@@ -149,8 +149,8 @@ def test_without_repair_broadcasts_reach_what_is_left_of_a_regular_graph(
     assert statistics.mean(reached) == pytest.approx(ideal, abs=margin)
 
 
-# Pitfall: nine nodes that join through one contact at once, with three places each,
-# fall apart for good.
+# Pitfall: when nine nodes with active views of three join through one contact at once,
+# the overlay splits permanently.
 @pytest.mark.parametrize("seed", range(10))
 def test_nine_that_join_at_once_through_one_contact_with_three_places_hang_together(
     seed,
@@ -194,7 +194,7 @@ def test_a_node_that_stops_is_in_nobodys_active_view():
 
 
 def halved(seed, **settings):
-    """Cut a network of 60 in two for a minute; return it a minute later."""
+    """Partition 60 nodes for a minute; return the network a minute after healing."""
     network = Network(HyParView, 60, seed=seed, **settings)
     network.sim.advance(SETTLE_S)
     places = [node.me.address for node in network.nodes]
@@ -218,14 +218,15 @@ def test_a_partition_heals(seed):
 
 
 def test_unless_the_lost_are_called_again_a_partition_never_heals():
-    # Not one seed: now and then a node has a place free, and a spare peer across.
+    # Several seeds: a node sometimes has a free slot and a passive peer on the other
+    # side.
     assert [views.connected(halved(seed, max_lost=0)).share for seed in SEEDS].count(
         0.5
     ) >= 2, f"seeds {SEEDS}"
 
 
 def islands(size, seed, **settings):
-    """Return two overlays with full views, in which all know one spare peer across."""
+    """Return two full overlays; each node has one passive peer in the other one."""
     network = Network(HyParView, 2 * size, seed=seed, links=[], active=3, **settings)
     places = [node.me.address for node in network.nodes]
     for a, b in topologies.regular(size, 3, seed):

@@ -1,4 +1,4 @@
-"""The same seed gives the same run to the byte; another seed gives another."""
+"""The same seed gives a byte-identical run; a different seed gives a different run."""
 
 import os
 import subprocess

@@ -1,4 +1,4 @@
-"""Lookups find exactly the k nearest nodes, in a few hops, whatever is lost."""
+"""Lookups find exactly the k nearest nodes in a few hops, even under packet loss."""
 
 import statistics
 
@@ -8,7 +8,7 @@ from p2pkit.faults import Constant, Link, Plan, Uniform
 from tests.overlay import Overlay, share_right
 from tests.sizes import large, thorough
 
-MOST_S = 60  # a thousand nodes and ten thousand lookups take more than the usual 20 s
+MOST_S = 60  # 1,000 nodes or 10,000 lookups take longer than the default 20 s
 
 
 @pytest.fixture(scope="module")
@@ -33,9 +33,9 @@ def test_among_100_nodes_every_lookup_is_exact(hundred):
     assert share_right(hundred.lookups(500)) == 1.0
 
 
-# Gates: independent runs with ideal tables. Hops +-15 % as a mean over networks, and so
-# +-20 % for one network; 9.9 to 12.9 requests; tables of k * (log2(n / k) + 0.9)
-# contacts, +-10 %. One test, as building takes longest.
+# Tolerances, from independent runs with ideal routing tables: hops +-15 % as a mean
+# over networks, so +-20 % for one; 9.9 to 12.9 requests; k * (log2(n / k) + 0.9)
+# contacts per table, +-10 %. One test, because building the network is the slow part.
 @pytest.mark.timeout(MOST_S)
 @pytest.mark.parametrize(("n", "hops", "size"), [(256, 1.9, 47), large(1024, 2.2, 63)])
 def test_lookups_are_exact_and_hops_requests_and_tables_those_of_the_yardstick(
@@ -69,8 +69,8 @@ def test_a_network_that_joined_under_loss_is_exact_as_well():
     assert share_right(overlay.lookups(300)) >= 0.99
 
 
-# Pitfall: rounds that wait for their slowest cost a time-out each.
-# Pitfall: peers that do not answer are returned as the closest.
+# Pitfall: rounds that wait for their slowest peer cost a timeout each. Pitfall:
+# unresponsive peers are returned as the closest.
 def test_with_a_third_dead_half_of_all_lookups_take_under_two_timeouts():
     overlay = Overlay(150)
     for node in overlay.rng.sample(overlay.nodes, 50):
@@ -81,7 +81,7 @@ def test_with_a_third_dead_half_of_all_lookups_take_under_two_timeouts():
 
     assert not any(c.id in dead for one in looked for c in one.found)
     assert statistics.median(one.took_s for one in looked) <= 2 * 5.0
-    assert share_right(looked) >= 0.9  # some holes are not yet mended
+    assert share_right(looked) >= 0.9  # some tables are not repaired yet
 
 
 def test_two_rounds_of_repair_after_a_third_died_make_lookups_exact_again():
@@ -116,7 +116,7 @@ def test_after_the_k_closest_died_the_next_are_found_and_none_of_the_dead():
     assert sum(right) >= 0.95 * len(right)
 
 
-# Pitfall: one mute peer hangs every lookup.
+# Pitfall: one unresponsive peer blocks every lookup.
 def test_a_peer_that_hears_and_never_answers_delays_no_lookup_beyond_two_timeouts():
     overlay = Overlay(50)
     hole = overlay.nodes[7]
@@ -150,8 +150,8 @@ def test_with_random_delays_ten_thousand_lookups_are_exact(hundred):
     assert wrong == 0
 
 
-# Pitfall: the walk ends when a round brings nothing nearer. Here the nearest node is
-# asked first and knows only far ones, and those know the rest of the k nearest.
+# Pitfall: the lookup ends when a round finds no closer node. Here the nearest node is
+# queried first and knows only distant nodes, which know the rest of the k nearest.
 def test_a_lookup_goes_on_when_an_answer_brings_nothing_nearer():
     overlay = Overlay(0)
     asker, *others = [overlay.add() for _ in range(17)]

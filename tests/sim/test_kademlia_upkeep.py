@@ -1,4 +1,4 @@
-"""Tables over time: throttled refreshes, loss, floods, many newcomers."""
+"""Routing table maintenance: throttled refreshes, packet loss, floods and churn."""
 
 import statistics
 from collections import Counter
@@ -21,16 +21,16 @@ def sent(overlay, kind):
 # Pitfall: a refresh throttled by a time that is never written.
 def test_a_quiet_network_refreshes_each_bucket_once_in_fifteen_minutes():
     overlay = Overlay(60)
-    overlay.sim.advance(3600)  # until looking around has slowed down
+    overlay.sim.advance(3600)  # until the refresh rate has backed off
     before = sent(overlay, "FindNode")
 
     overlay.sim.advance(4 * 900)
 
-    walks = (sent(overlay, "FindNode") - before) / 60 / 4  # a node and a quarter hour
+    walks = (sent(overlay, "FindNode") - before) / 60 / 4  # per node per 15 minutes
     buckets = statistics.mean(
         len(node.protocol.inspect()["buckets"]) for node in overlay.nodes
     )
-    per_walk = 12.9  # requests of one lookup, at most
+    per_walk = 12.9  # maximum requests per lookup
     assert walks > 0
     assert walks <= 1.2 * buckets * per_walk
 
@@ -63,7 +63,7 @@ def test_the_dead_leave_the_tables_of_those_who_live():
     assert known[True] <= 0.01 * known[False]
 
 
-# Pitfall: anybody's datagram inserts the id that it claims.
+# Pitfall: any datagram inserts the id that it claims into the routing table.
 def test_a_flood_of_forged_sources_changes_no_table_and_no_lookup():
     overlay = Overlay(50)
     victim = overlay.nodes[9]
@@ -83,7 +83,7 @@ def test_a_flood_of_forged_sources_changes_no_table_and_no_lookup():
     assert {e.to.id for e in victim.protocol.neighbors()} <= {
         node.me.id for node in overlay.nodes
     }
-    # Two pings to each of 64 strangers in each 5 s that a check takes.
+    # Two pings to each of 64 unverified senders per 5 s verification period.
     assert sent(overlay, "Ping") - pings <= 2 * 64 * (10 / 5 + 1) + 50
     assert all(one.right for one in overlay.lookups(50))
 
@@ -108,7 +108,7 @@ def test_while_hundreds_come_and_go_no_bucket_and_no_cache_exceeds_k():
     assert share_right(overlay.lookups(100)) >= 0.95
 
 
-# Pitfall: ids made of addresses: on loopback the whole cluster shares a prefix.
+# Pitfall: with ids derived from addresses, a loopback cluster shares one prefix.
 def test_with_ids_bound_to_addresses_a_loopback_network_is_as_good_as_any():
     overlay = Overlay(50, bep42=True)
 

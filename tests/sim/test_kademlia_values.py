@@ -1,4 +1,4 @@
-"""Values stay at the k nearest nodes while time passes and nodes come and go."""
+"""Values stay at the k nearest nodes over time and under churn."""
 
 import pytest
 
@@ -17,7 +17,7 @@ def holders(overlay, key):
 
 
 def fresh_holders(overlay, key):
-    """Return who would still give the value away."""
+    """Return the ids of the live nodes that hold an unexpired copy."""
     now = overlay.sim.now()
     return {
         node.me.id
@@ -39,7 +39,7 @@ def test_a_value_is_stored_at_the_k_nearest_and_found_from_everywhere(overlay):
         assert overlay.run(node.protocol.get(key)) == b"value"
 
 
-# Pitfall: values cached along the path without a shortened life spread to everyone.
+# Pitfall: values cached along the path without a shorter TTL spread to all nodes.
 def test_reading_a_value_from_everywhere_leaves_no_copy_on_the_way(overlay):
     key = overlay.run(overlay.nodes[3].protocol.put(b"value"))
     before = holders(overlay, key)
@@ -56,7 +56,7 @@ def test_what_nobody_stored_is_not_found(overlay):
     assert overlay.run(overlay.nodes[3].protocol.get(key)) is None
 
 
-# Pitfall: copies that holders pass on reset the clock everywhere; nothing expires.
+# Pitfall: replication by holders resets the expiry time, so nothing expires.
 def test_when_its_publisher_is_gone_a_value_expires_though_holders_replicate():
     overlay = Overlay(30)
     publisher = overlay.nodes[3]
@@ -97,7 +97,7 @@ def test_replication_brings_a_value_back_to_k_nodes_after_holders_died(overlay):
     assert set(overlay.truth(key)) <= holders(overlay, key)
 
 
-# Pitfall: keys handed to newcomers computed from another hash than they are stored by.
+# Pitfall: the handoff to new nodes hashes keys differently from the storage.
 def test_a_newcomer_is_at_once_given_keys_it_is_one_of_the_k_nearest_for(overlay):
     keys = put_many(overlay, 40)
     due_in_all = missing = 0
@@ -110,7 +110,7 @@ def test_a_newcomer_is_at_once_given_keys_it_is_one_of_the_k_nearest_for(overlay
         assert held <= due
         due_in_all, missing = due_in_all + len(due), missing + len(due - held)
 
-    # Whoever is nearest to a key may not know the newcomer: its bucket was full.
+    # The node nearest to a key may not know the new node if its bucket was full.
     assert missing <= 0.15 * due_in_all
 
 

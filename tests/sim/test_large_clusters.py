@@ -1,4 +1,4 @@
-"""What large clusters in virtual time rest on, each shown at a small size."""
+"""The mechanisms behind large virtual clusters, each tested at a small size."""
 
 from random import Random
 

@@ -78,7 +78,7 @@ def test_halves_are_seen_at_the_second_said_and_not_after_it():
     )
 
     assert len(seen) == 60
-    assert set(seen[:4]) == {7}  # the cut is made at second 3
-    assert seen[40] == 3  # and mended at second 40, which nobody can have noticed
+    assert set(seen[:4]) == {7}  # the partition starts at second 3
+    assert seen[40] == 3  # it heals at second 40, too recently for any node to notice
     assert seen[42] > 3
     assert seen[-1] == 7

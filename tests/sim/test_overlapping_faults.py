@@ -1,4 +1,4 @@
-"""Faults that hold at the same time all take effect, whichever began first."""
+"""Overlapping faults all take effect, regardless of which started first."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""A swarm fetches in order near a playhead, and as usual beyond it."""
+"""Pieces near the playhead are fetched in order, and the others as usual."""
 
 from p2pkit.core import Crashed
 from p2pkit.protocols import BitTorrent, BitTorrentConfig

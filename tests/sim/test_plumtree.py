@@ -39,7 +39,7 @@ def settled_tree():
     return network
 
 
-# B: exact on every graph; on a 5-regular one it makes a redundancy of 3.0.
+# The formula is exact on every graph; on a 5-regular one the redundancy is 3.0.
 def test_the_first_broadcast_is_a_flood_and_costs_exactly_what_a_flood_costs():
     network = settled()
     graph = views.linked(network.snapshot())
@@ -51,7 +51,7 @@ def test_the_first_broadcast_is_a_flood_and_costs_exactly_what_a_flood_costs():
     assert views.redundancy(cost, N) == pytest.approx(3.0, abs=0.2)
 
 
-# Published gate: below 0.05 once the tree is stable.
+# Published threshold: below 0.05 once the tree is stable.
 @pytest.mark.parametrize("seed", [1, large(2), large(3)])
 def test_a_stable_tree_costs_one_payload_a_node(seed):
     network = settled(seed)
@@ -106,7 +106,7 @@ def test_after_a_catastrophe_the_next_broadcast_still_reaches_all_survivors(shar
 
 
 def test_without_grafts_the_same_catastrophe_cuts_many_off():
-    # Patience beyond the end of the test: announcements are heard and never acted on.
+    # The graft timeout outlasts the test, so announcements are never acted on.
     network = settled(graft_s=1e6)
     for _ in range(3):
         cast(network, network.nodes[3])
@@ -198,7 +198,7 @@ def test_a_multicast_still_arrives_when_relays_have_died_and_the_prunes_are_over
     assert got == {node.name for node in members}
 
 
-# With these seeds a message is missed if new neighbors are not told what came lately.
+# With these seeds a message is missed unless new neighbors learn of recent messages.
 @pytest.mark.parametrize("seed", [10, 12, 17, 37])
 def test_what_is_said_while_neighbors_change_reaches_everybody(seed):
     size, half = 32, 16
