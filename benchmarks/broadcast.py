@@ -10,8 +10,8 @@ import argparse
 from statistics import median
 
 from benchmarks.report import judge, line, table
-from p2pkit.classroom import broadcast_experiments as experiments
-from p2pkit.classroom.tables.broadcast import VARIANTS, rows
+from p2pkit.classroom.experiments import broadcast_experiments as experiments
+from p2pkit.classroom.published.broadcast import VARIANTS, rows
 
 COLUMNS = ("payloads", "messages", "kilobytes", "took_ms", "hops", "busiest", "reached")
 

@@ -6,9 +6,9 @@ import argparse
 import time
 
 from benchmarks.report import figure
-from p2pkit.classroom.chain import Regtest
 from p2pkit.core import topologies
 from p2pkit.core.driver import patient_collector, seeded
+from p2pkit.systems.bitcoin.experiments import Regtest
 
 
 def main() -> None:

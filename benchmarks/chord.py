@@ -16,8 +16,8 @@ from typing import Any
 
 from benchmarks.report import figure, line, table
 from p2pkit import Cluster
-from p2pkit.classroom import chord_experiments as experiments
-from p2pkit.classroom.chord_experiments import churn_at, churn_run
+from p2pkit.classroom.experiments import chord_experiments as experiments
+from p2pkit.classroom.experiments.chord_experiments import churn_at, churn_run
 from p2pkit.observe import check
 from p2pkit.protocols import Chord, Kademlia
 

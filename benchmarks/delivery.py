@@ -6,7 +6,8 @@ import argparse
 from statistics import mean
 
 from benchmarks.report import figure, line
-from p2pkit.classroom.delivery import near_bound, rollout, show
+from p2pkit.systems.streaming.experiments import near_bound, show
+from p2pkit.systems.updates.experiments import rollout
 
 WAYS = ("mesh", "trees")
 

@@ -18,7 +18,7 @@ from collections.abc import Callable
 from benchmarks.echo import TypedEcho
 from benchmarks.messages import received, report, ring
 from benchmarks.report import figure, line
-from p2pkit.classroom.epidemics import NEWS, World
+from p2pkit.classroom.experiments.epidemics import NEWS, World
 from p2pkit.core import Node
 from p2pkit.net import Network
 from p2pkit.protocols import Rumor

@@ -12,7 +12,12 @@ from collections.abc import Callable
 from typing import Any
 
 from benchmarks.report import figure, line, table
-from p2pkit.classroom.hashing_experiments import WAYS, moved, names, ring_balance
+from p2pkit.classroom.experiments.hashing_experiments import (
+    WAYS,
+    moved,
+    names,
+    ring_balance,
+)
 from p2pkit.protocols.hashing import Jump, Maglev, Rendezvous, Ring, jump, some_keys
 
 GATE = 0.10

@@ -15,7 +15,7 @@ from random import Random
 
 from benchmarks.report import figure, line
 from p2pkit import Cluster
-from p2pkit.protocols.ipfs import Cid, Ipfs, by_content, by_size
+from p2pkit.systems.ipfs.protocol import Cid, Ipfs, by_content, by_size
 from tests.net.kubo import KUBO, LIMIT_S, Kubo
 
 MB = 1_000_000

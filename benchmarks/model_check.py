@@ -10,7 +10,7 @@ import argparse
 import time
 
 from benchmarks.report import figure, line, table
-from p2pkit.classroom.model_check import explore
+from p2pkit.classroom.experiments.model_check import explore
 from p2pkit.protocols.chord import Chord
 from p2pkit.protocols.chord.naive import NaiveChord
 

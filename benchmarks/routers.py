@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 
 from benchmarks.report import figure, line
-from p2pkit.classroom.routers import dht
+from p2pkit.classroom.experiments.routers import dht
 from p2pkit.cluster.routers.namespaces import why_no_routers
 
 NODES, LOOKUPS = 300, 1000

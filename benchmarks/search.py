@@ -16,9 +16,9 @@ import sys
 import time
 
 from benchmarks.report import figure, line
-from p2pkit.classroom.search_experiments import NO_FILE, network
-from p2pkit.classroom.search_overlay import Overlay
-from p2pkit.classroom.tables.search import PARTS
+from p2pkit.classroom.experiments.search_experiments import NO_FILE, network
+from p2pkit.classroom.experiments.search_overlay import Overlay
+from p2pkit.classroom.published.search import PARTS
 from p2pkit.protocols.gnutella import Flood
 
 RUNS = 5

@@ -10,10 +10,10 @@ from functools import partial
 
 from benchmarks.report import figure, line
 from p2pkit import Cluster
-from p2pkit.classroom import storage
 from p2pkit.classroom.experiments import at_rest
 from p2pkit.protocols import Storage
-from p2pkit.protocols.storage import isal, reed_solomon
+from p2pkit.systems.storage import experiments
+from p2pkit.systems.storage.protocol import isal, reed_solomon
 
 
 def coding() -> None:
@@ -51,9 +51,9 @@ def availability() -> None:
     """Sample a million outages of 10 % of 64 nodes, which hold 100 values."""
     for k, n in ((1, 2), (8, 16)):
         with at_rest(Storage, 64, 7, k=k, n=n) as cluster:
-            storage.fill(cluster, 100, 64)
-            share, error = storage.sampled_unavailability(cluster, 0.1, 1_000_000)
-        exact = storage.unavailability(k, n, 0.1)
+            experiments.fill(cluster, 100, 64)
+            share, error = experiments.sampled_unavailability(cluster, 0.1, 1_000_000)
+        exact = experiments.unavailability(k, n, 0.1)
         target = f"{1 - exact:.7f}, within 3 errors"
         reached = f"{1 - share:.7f} +- {error:.1g}"
         ok = abs(share - exact) <= 3 * error
@@ -64,8 +64,8 @@ def repair() -> None:
     """Kill 21 of 64 processes, which hold 100 values of 256 kB."""
     for k, n in ((1, 3), (8, 16)):
         with Cluster(Storage, 64, 64, seed=7, progress="none", k=k, n=n) as cluster:
-            values = storage.fill(cluster.wait_ready(), 100, 256_000)
-            found = storage.outage(cluster, values, kill=21)
+            values = experiments.fill(cluster.wait_ready(), 100, 256_000)
+            found = experiments.outage(cluster, values, kill=21)
         counts = str(len(found.survivable)), str(len(found.survived))
         ok = found.survived == found.survivable
         figure(f"{k} of {n}: values that survive", *counts, ok=ok)

@@ -27,15 +27,19 @@ from msgspec.structs import replace
 
 from benchmarks.report import figure, line
 from p2pkit import Cluster
-from p2pkit.classroom.swarm import FILLED, swarm_bound_s
 from p2pkit.cli.node import run_loop
 from p2pkit.core import Address, Operation, parse_address
 from p2pkit.faults import Bandwidth, Link
 from p2pkit.net import Network
 from p2pkit.net.node import address_of, stream_socket
 from p2pkit.protocols import BitTorrent
-from p2pkit.protocols.bittorrent import Completed, Magnet, MemoryStore, Metainfo
-from p2pkit.services.torrents import FileStore, describe_path, open_store
+from p2pkit.systems.bittorrent.experiments import FILLED, swarm_bound_s
+from p2pkit.systems.bittorrent.protocol import Completed, Magnet, MemoryStore, Metainfo
+from p2pkit.systems.bittorrent.service.torrents import (
+    FileStore,
+    describe_path,
+    open_store,
+)
 
 HALF = 0.5
 """Of libtorrent's rate, which is written in C++ and has a thread for each disk job."""

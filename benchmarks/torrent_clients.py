@@ -21,7 +21,7 @@ from tempfile import TemporaryDirectory
 
 from benchmarks.report import figure, line
 from benchmarks.swarm import SEEDER, libtorrent_peer, random_torrent
-from p2pkit.protocols.bittorrent import Metainfo
+from p2pkit.systems.bittorrent.protocol import Metainfo
 
 KIT = [sys.executable, "-m", "p2pkit"]
 

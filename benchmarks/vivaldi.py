@@ -8,7 +8,7 @@ from __future__ import annotations
 import argparse
 
 from benchmarks.report import judge
-from p2pkit.classroom.tables.vivaldi import VARIANTS, rows
+from p2pkit.classroom.published.vivaldi import VARIANTS, rows
 
 SEED = 7
 

@@ -6,10 +6,10 @@ import argparse
 import time
 
 from benchmarks.report import figure, line
-from p2pkit import volunteers
-from p2pkit.classroom.boinc import vote
-from p2pkit.protocols.boinc.config import MEAN_GFLOPS
-from p2pkit.protocols.boinc.replication import wrong_probability
+from p2pkit.systems.boinc import volunteers
+from p2pkit.systems.boinc.experiments import vote
+from p2pkit.systems.boinc.protocol.config import MEAN_GFLOPS
+from p2pkit.systems.boinc.protocol.replication import wrong_probability
 
 UNITS, ERROR = 30_000, 0.2
 """At a quorum of 4, a tenth of the rate is then three standard errors."""

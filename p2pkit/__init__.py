@@ -6,9 +6,12 @@ modules load on first use, which keeps the import fast.
 
 from __future__ import annotations
 
+import sys
 from typing import TYPE_CHECKING
 
 import lazy_loader
+
+from p2pkit._aliases import AliasFinder, getattr_for
 
 if TYPE_CHECKING:
     from p2pkit.cluster import Cluster, DaskLauncher
@@ -18,12 +21,13 @@ if TYPE_CHECKING:
 __version__ = "0.2.0"
 __all__ = ["Cluster", "DaskLauncher", "__version__", "check", "watch"]
 
-__getattr__, __dir__, _ = lazy_loader.attach(
+_lazy, __dir__, _ = lazy_loader.attach(
     __name__,
     submod_attrs={
         "cluster": ["Cluster", "DaskLauncher"],
         "observe": ["check"],
         "view": ["watch"],
     },
-    submodules=["volunteers"],
 )
+__getattr__ = getattr_for(__name__, _lazy)
+sys.meta_path.insert(0, AliasFinder())

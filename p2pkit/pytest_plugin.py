@@ -5,11 +5,9 @@ pytest loads it wherever p2pkit is installed, so it imports nothing until it is 
 
 from __future__ import annotations
 
-import shlex
-import sys
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack
-from pathlib import Path
+from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -92,28 +90,9 @@ def _made(**usual: Any) -> Iterator[MakeCluster]:
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Record the verdict of a failed or inconclusive trial, and write its report."""
+    """Let an exception, such as that of a failed trial, add to its test's report."""
     report = yield
-    trial = sys.modules.get("p2pkit.harness.trial")  # loaded if one was run
     error = call.excinfo.value if call.excinfo else None
-    if trial is None or not isinstance(error, (trial.Broken, trial.Inconclusive)):
-        return report
-    outcome = "fails" if isinstance(error, trial.Broken) else "inconclusive"
-    item.user_properties.append(("verdict", outcome))
-    if error.played is not None:
-        from p2pkit.harness import evidence
-
-        given = item.config.getoption("--evidence")
-        folder = Path(given) if given else item.config.cache.mkdir("p2pkit")
-        folder.mkdir(parents=True, exist_ok=True)
-        name = "".join(one if one.isalnum() else "_" for one in item.nodeid)
-        page = folder / f"{name}.html"
-        known = vars(getattr(item, "module", item)).items()
-        called = next((key for key, one in known if one is error.trial), None)
-        again = f"pytest {shlex.quote(item.nodeid)}"  # a trial within a test
-        if called is not None:
-            again = evidence.command_of(item.path, called, page)
-        evidence.save(error.trial, error.played, page, again)
-        item.user_properties.append(("evidence", str(page)))
-        report.sections.append(("evidence", f"Open {page}\n{again}"))
+    if hook := getattr(type(error), "_pytest_report_hook", None):
+        resolve_name(hook)(error, item, report)
     return report

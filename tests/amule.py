@@ -162,7 +162,7 @@ def publishes_and_searches(lab):
 
 def hashes_and_uploads(lab):
     """Our hashes equal aMule's around the part size, and we fetch three parts."""
-    from p2pkit.protocols.edonkey import link_of
+    from p2pkit.systems.edonkey.protocol import link_of
 
     sizes = (9_727_999, 9_728_000, 9_728_001, 19_456_005)
     files = {f"file {size}": content(size) for size in sizes}

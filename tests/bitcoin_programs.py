@@ -20,7 +20,7 @@ from p2pkit.cli.node import settings
 from p2pkit.cluster.processes.private import NetworkRefused, enter_private_network
 from p2pkit.core import Crashed
 from p2pkit.net import Network
-from p2pkit.protocols.bitcoin import COIN, Bitcoin, BitcoinConfig, Refused
+from p2pkit.systems.bitcoin.protocol import COIN, Bitcoin, BitcoinConfig, Refused
 
 FIRST, THEIRS, RPC_PORT = ("127.0.0.2", 18555), ("127.0.0.1", 18444), 18443
 LIMIT_S = 40.0

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from p2pkit import Cluster
-from p2pkit.protocols.boinc.wire import element
+from p2pkit.systems.boinc.protocol.wire import element
 
 OFFLINE = element(
     "options", no_info_fetch=1, dont_contact_ref_site=1, skip_cpu_benchmarks=1,

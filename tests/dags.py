@@ -1,9 +1,9 @@
 """Malicious DAGs that have valid hashes but must not be extracted."""
 
-from p2pkit.protocols.ipfs import Blocks, Cid
-from p2pkit.protocols.ipfs.cid import DAG_PB
-from p2pkit.protocols.ipfs.unixfs import DagNode, Kind, Link
-from p2pkit.protocols.libp2p.encoding import protobuf
+from p2pkit.systems.ipfs.protocol import Blocks, Cid
+from p2pkit.systems.ipfs.protocol.cid import DAG_PB
+from p2pkit.systems.ipfs.protocol.libp2p.encoding import protobuf
+from p2pkit.systems.ipfs.protocol.unixfs import DagNode, Kind, Link
 
 
 def put(blocks: Blocks, node: DagNode | bytes, codec: int = DAG_PB) -> Cid:

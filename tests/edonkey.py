@@ -5,7 +5,7 @@ import subprocess
 import sys
 from contextlib import contextmanager
 
-from p2pkit.protocols.edonkey import messages as m
+from p2pkit.systems.edonkey.protocol import messages as m
 
 P2PKIT = [sys.executable, "-m", "p2pkit"]
 

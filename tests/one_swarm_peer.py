@@ -7,9 +7,9 @@ from typing import Any
 
 from p2pkit.core import Address
 from p2pkit.protocols import BitTorrent
-from p2pkit.protocols.bittorrent import MemoryStore
-from p2pkit.protocols.bittorrent import messages as m
-from p2pkit.protocols.bittorrent.pieces import describe_bytes
+from p2pkit.systems.bittorrent.protocol import MemoryStore
+from p2pkit.systems.bittorrent.protocol import messages as m
+from p2pkit.systems.bittorrent.protocol.pieces import describe_bytes
 from tests.recorder import Recorder
 
 CONTENT = random.Random(7).randbytes(100_000)

@@ -20,7 +20,7 @@ from tqdm import tqdm
 
 from docs.book import BUILT, ROOT
 from p2pkit import watch
-from p2pkit.classroom.course import without_checks
+from p2pkit.classroom.lectures.course import without_checks
 from p2pkit.cluster.director import director
 from p2pkit.cluster.scenes import SCENES, start_scene
 from p2pkit.protocols import PROTOCOLS

@@ -14,7 +14,7 @@ sys.path.insert(0, str(Path(__file__).parents[2]))
 
 from docs.book import BUILT, ROOT, reference
 from docs.book.notebooks import Page
-from p2pkit.classroom.course import PARTS, numbered, relinked
+from p2pkit.classroom.lectures.course import PARTS, numbered, relinked
 from p2pkit.cluster.scenes import SCENES, find_scene
 from p2pkit.protocols import PROTOCOLS, describe
 

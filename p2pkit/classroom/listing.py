@@ -1,7 +1,4 @@
-"""Listings: protocol code shown from the installed source, never pasted.
-
-What a notebook shows is what runs there, to the line.
-"""
+"""Listings: show the installed source of a protocol, which is never out of date."""
 
 from __future__ import annotations
 
@@ -12,13 +9,13 @@ import tokenize
 from importlib.util import find_spec
 from pathlib import Path
 
-from p2pkit.core import LabError
-from p2pkit.protocols.registry import FILE_AND_CLASS, PROTOCOLS, find
+from p2pkit._aliases import resolve
 
-ROOM = "p2pkit.protocols"
-PAPER = "font-family: monospace; color: #222; background: #f8f8f8; padding: 4px 8px"
-"""Said outright: pages made from notebooks give code in an output the font of prose,
-and a dark theme a ground on which its colors are not to be read."""
+CODE_STYLE = (
+    "font-family: monospace; color: #222; background: #f8f8f8; padding: 4px 8px"
+)
+"""Explicit, because pages built from notebooks set outputs in the text font, and a dark
+theme makes the highlighting unreadable."""
 
 
 class Listing:
@@ -60,10 +57,10 @@ class Listing:
             from pygments.formatters import HtmlFormatter  # type: ignore[import-untyped]
             from pygments.lexers import PythonLexer  # type: ignore[import-untyped]
         except ModuleNotFoundError:
-            # Jupyter brings pygments; elsewhere plain text tells the same.
-            return f'<pre style="{PAPER}">{html.escape(self.source)}</pre>'
+            # Jupyter brings pygments; without it, show plain text.
+            return f'<pre style="{CODE_STYLE}">{html.escape(self.source)}</pre>'
         style = HtmlFormatter(
-            noclasses=True, style="default", nobackground=True, prestyles=PAPER
+            noclasses=True, style="default", nobackground=True, prestyles=CODE_STYLE
         )
         highlighted: str = highlight(self.source, PythonLexer(), style)
         return highlighted
@@ -75,8 +72,8 @@ def listing(name: str, part: str | None = None) -> Listing:
     Parameters
     ----------
     name : str
-        A module below `p2pkit.protocols`, such as ``kademlia.lookup``; a full name
-        such as ``p2pkit.core.requests`` shows any other module of the kit. The name of
+        A module of a protocol, such as ``kademlia.lookup`` or ``bitcoin.merkle``; a
+        full name such as ``p2pkit.core.requests`` shows any other module. The name of
         a registered protocol, or ``FILE.py:Class``, shows that class.
     part : str, optional
         A class, function or method in it, such as ``Lookup.next``.
@@ -86,6 +83,8 @@ def listing(name: str, part: str | None = None) -> Listing:
     LabError
         If there is no such module or part; the message lists the choices.
     """
+    from p2pkit.core import LabError  # this module loads with `p2pkit --help`
+
     path, whole = _path_of(name), ""
     if path is None:
         path, whole = _class_of(name)
@@ -106,7 +105,10 @@ def listing(name: str, part: str | None = None) -> Listing:
 
 
 def _path_of(name: str) -> Path | None:
-    full = name if name.startswith("p2pkit.") else f"{ROOM}.{name}"
+    full = resolve(name if name.startswith("p2pkit.") else f"p2pkit.protocols.{name}")
+    first, dot, rest = name.partition(".")
+    if full.startswith("p2pkit.protocols.") and first in (packages := _packages()):
+        full = packages[first] + dot + rest
     is_dotted_name = all(piece.isidentifier() for piece in full.split("."))
     try:
         found = find_spec(full) if is_dotted_name else None
@@ -117,6 +119,9 @@ def _path_of(name: str) -> Path | None:
 
 def _class_of(name: str) -> tuple[Path, str]:
     """Return the file and the class name of a registered protocol or FILE.py:Class."""
+    from p2pkit.core import LabError
+    from p2pkit.protocols.registry import FILE_AND_CLASS, PROTOCOLS, find
+
     if name not in PROTOCOLS and not FILE_AND_CLASS.fullmatch(name):
         known = ", ".join(dict.fromkeys([*_known(), *PROTOCOLS]))
         reason = f"there is no listing {name!r}; there are {known}"
@@ -125,12 +130,22 @@ def _class_of(name: str) -> tuple[Path, str]:
     return Path(inspect.getfile(kind)), kind.__qualname__
 
 
+def _packages() -> dict[str, str]:
+    """Return the registered protocol packages by short name, such as ``bitcoin``."""
+    from p2pkit.protocols.registry import protocol_packages
+
+    return {x.removesuffix(".protocol").split(".")[-1]: x for x in protocol_packages()}
+
+
 def _known() -> list[str]:
-    """List every module below the protocols' room, by the name to ask for it."""
-    root = Path(__file__).parents[1] / "protocols"
-    files = sorted(root.rglob("*.py"))
-    names = [".".join(p.relative_to(root).with_suffix("").parts) for p in files]
-    return [name.removesuffix(".__init__") for name in names if name != "__init__"]
+    """Return the name of every module of a protocol, as `listing` takes it."""
+    root, names = Path(__file__).parents[2], set[str]()
+    for short, package in {"": "p2pkit.protocols", **_packages()}.items():
+        folder = root.joinpath(*package.split("."))
+        for path in folder.rglob("*.py"):
+            parts = short, *path.relative_to(folder).with_suffix("").parts
+            names.add(".".join(one for one in parts if one not in ("", "__init__")))
+    return sorted(names - {""})
 
 
 Part = ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef

@@ -12,6 +12,7 @@ from importlib import metadata
 from importlib.util import find_spec
 from typing import NamedTuple
 
+from p2pkit._addons import PROBES, load_all
 from p2pkit.cli.guard import say
 from p2pkit.observe.graph import install_line
 
@@ -118,18 +119,6 @@ def packet_socket() -> Probed:
     return "ok", "raw packet socket", ""
 
 
-def grading() -> Probed:
-    """Check whether `p2pkit grade` can isolate student code."""
-    from p2pkit.classroom.grading.visible import why_not_visible
-    from p2pkit.classroom.sandbox.sandbox import why_no_sandbox
-
-    if why := why_no_sandbox():
-        return "missing", why, "Grade on Linux, or in a virtual machine of Linux."
-    if why := why_not_visible():
-        return "limited", why, "Grades are the same; notebooks are not run with nbval."
-    return "ok", "sandbox for code and for notebooks", ""
-
-
 def browser() -> Probed:
     """Check which browser can show live pages."""
     for name in BROWSERS:
@@ -166,7 +155,6 @@ CHECKS: dict[str, Callable[[], tuple[str, str, str]]] = {
     "private network": private_network,
     "routers": routers,
     "packet capture": packet_socket,
-    "grading": grading,
     "browser": browser,
     "tshark": tshark,
     "JupyterLab": lambda: package("jupyterlab", "notebook", "the notebooks"),
@@ -181,7 +169,8 @@ CHECKS: dict[str, Callable[[], tuple[str, str, str]]] = {
 
 def run_doctor(*, as_json: bool) -> None:
     """Run all checks and print them; exit with 1 if p2pkit cannot run at all."""
-    findings = [Finding(name, *check()) for name, check in CHECKS.items()]
+    checks = CHECKS | load_all(PROBES)
+    findings = [Finding(name, *check()) for name, check in checks.items()]
     if as_json:
         say(json.dumps([one._asdict() for one in findings]))
     else:

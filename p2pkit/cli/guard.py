@@ -6,10 +6,9 @@ import functools
 import os
 import sys
 from collections.abc import Callable
-from pathlib import Path
-from typing import Annotated, Any, ParamSpec
+from typing import Any, NoReturn, ParamSpec
 
-import typer
+from p2pkit import _addons
 
 P = ParamSpec("P")
 
@@ -51,7 +50,7 @@ def warn(sentence: str) -> None:
     sys.stderr.flush()
 
 
-def fail(sentence: str) -> Any:
+def fail(sentence: str) -> NoReturn:
     """Say why on stderr, in one line, and leave with status 1."""
     warn(sentence)
     raise SystemExit(FAILED)
@@ -78,34 +77,18 @@ def _is_told(error: Exception) -> bool:
     return isinstance(error, (P2PError, OSError))
 
 
-# The secret of a course: the ways to give it to a command.
+@functools.cache
+def loaded(group: str) -> dict[str, Any]:
+    """Return the objects of an entry-point group; warn of each that does not load.
 
-SecretFile = Annotated[
-    Path | None,
-    typer.Option(
-        "--secret-file",
-        metavar="FILE",
-        help="File with the course secret. Default: $P2PKIT_COURSE_SECRET.",
-    ),
-]
-
-
-def secret_of(path: Path | None) -> str:
-    """Return the course's secret, from a file or else from the environment.
-
-    It is empty if there is none.
-
-    Raises `LabError` if the file that is named holds none, or its letters cannot be
-    known.
+    A broken add-on must not disable the commands that do not need it.
     """
-    from p2pkit.classroom.lab_files.tables import text_of
-    from p2pkit.classroom.labs.lab import course_secret
-    from p2pkit.core import LabError
-
-    if path is None:
-        return course_secret()
-    secret = text_of(path).strip()
-    if not secret:
-        reason = f"{path} is empty: write a phrase there that students do not know"
-        raise LabError(reason)
-    return secret
+    found = {}
+    for name in _addons.names(group):
+        try:
+            found[name] = _addons.load(group, name)
+        except Exception as error:
+            if not _is_told(error):
+                raise
+            warn(str(error))
+    return found

@@ -106,3 +106,8 @@ def _views(notebook: Any) -> Iterator[dict[str, Any]]:
             data = output.get("data", {})
             if WIDGET in data and STILL in data:
                 yield data
+
+
+def _jupyter_server_extension_points() -> list[dict[str, str]]:
+    """Name the module that Jupyter loads as a server extension."""
+    return [{"module": __name__}]

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, Self, overload
 import msgspec
 
 from p2pkit.cluster import cells
+from p2pkit.cluster.external import is_external
 from p2pkit.cluster.joining import deviation, join, settle
 from p2pkit.cluster.live import flying
 from p2pkit.cluster.live.frames import MARKS_HZ, Feed
@@ -84,7 +85,6 @@ from p2pkit.cluster.run import (
     call_many,
     require_verb,
 )
-from p2pkit.cluster.servers import is_external
 from p2pkit.cluster.virtual import VirtualCarrier
 from p2pkit.core import (
     Address,
@@ -792,7 +792,7 @@ class Cluster:
         overwrite : bool
             Replace an existing backup, once the new one is complete.
         """
-        from p2pkit.services.backup import Disk, write_backup
+        from p2pkit.cluster.backup import Disk, write_backup
 
         if is_external(self.protocol_class):
             reason = (
@@ -828,8 +828,8 @@ class Cluster:
             If the backup is damaged or incompatible; nothing is changed. Or if a part
             could not be restored; the rest is restored.
         """
+        from p2pkit.cluster.backup import read_backup, replay
         from p2pkit.protocols.recovery import recovery_of
-        from p2pkit.services.backup import read_backup, replay
 
         disks = read_backup(Path(folder), self.protocol_class)
         recovery, run = recovery_of(self.protocol_class), self.run

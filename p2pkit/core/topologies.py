@@ -11,8 +11,9 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import combinations
 from math import isqrt, log, log1p
+from typing import TYPE_CHECKING
 
-from p2pkit.core.edge_tables import edges_in_text
+from p2pkit._aliases import getattr_for
 
 Links = list[tuple[int, int]]
 
@@ -323,16 +324,5 @@ def _size(n: int) -> int:
     return n
 
 
-def read_links(text: str) -> tuple[list[str], list[tuple[str, str]]]:
-    r"""Return the node names and the edges in an edge list, adjacency list or matrix.
-
-    `p2pkit.observe.read_topology` reads files and takes options. Raises `ValueError` if
-    the text is damaged or ambiguous.
-
-    Examples
-    --------
-    >>> read_links("# measured in May\nsource,target,weight\nann,bob,3\nbob,cid,1")
-    (['ann', 'bob', 'cid'], [('ann', 'bob'), ('bob', 'cid')])
-    """
-    found = edges_in_text(text)
-    return found.names, found.pairs
+if not TYPE_CHECKING:
+    __getattr__ = getattr_for(__name__)

@@ -12,14 +12,12 @@ from __future__ import annotations
 import heapq
 from collections.abc import Iterable, Iterator, Sequence
 from math import gamma, inf
-from typing import Annotated, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Annotated, NamedTuple, Protocol
 
 from msgspec import Meta
 
+from p2pkit._aliases import getattr_for
 from p2pkit.core import LocalProtocolError, Rng, Settings
-from p2pkit.core.tables import table_of
-from p2pkit.faults.traces import Session as Session
-from p2pkit.faults.traces import sessions_in
 
 Seconds = Annotated[float, Meta(gt=0.0)]
 KILL, RESTART = "kill", "restart"
@@ -130,6 +128,14 @@ class HeavyTail(_Time, frozen=True, tag=True):
         return rng.weibullvariate(scale_s, self.shape)
 
 
+class Session(NamedTuple):
+    """An interval in which a node was online; the last one may end at infinity."""
+
+    node: str
+    began_s: float
+    ended_s: float
+
+
 class Measured(Settings, frozen=True):
     r"""Churn that replays a measured trace; made by `p2pkit.observe.read_churn`.
 
@@ -139,6 +145,7 @@ class Measured(Settings, frozen=True):
     Examples
     --------
     >>> from p2pkit.core.driver import seeded
+    >>> from p2pkit.observe.inputs import read_trace
     >>> trace = read_trace("time,node,event\n2,ann,join\n5,bob,leave\n9,ann,leave")
     >>> [tuple(one) for one in trace.changes(seeded(7), [3, 4], until_s=9.0)]
     [(0.0, 3, 'kill'), (2.0, 3, 'restart'), (5.0, 4, 'kill')]
@@ -183,10 +190,5 @@ class Measured(Settings, frozen=True):
         yield from sorted(one for one in found if one.at_s < until_s)
 
 
-def read_trace(text: str) -> Measured:
-    """Return the churn in the text of a trace: events, or sessions.
-
-    `p2pkit.observe.read_churn` reads files and takes options. Raises `ValueError` if
-    the text is damaged or ambiguous.
-    """
-    return Measured(*sessions_in(table_of(text)))
+if not TYPE_CHECKING:
+    __getattr__ = getattr_for(__name__)

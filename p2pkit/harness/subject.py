@@ -20,6 +20,7 @@ from typing import Protocol as Interface
 
 import msgspec
 
+from p2pkit._aliases import with_moved
 from p2pkit.core import (
     Address,
     Context,
@@ -85,7 +86,7 @@ class LocalSubject:
     def __init__(
         self, namespace: Mapping[str, Any], closed: Sequence[str] = ()
     ) -> None:
-        self._namespace, self._closed = namespace, closed
+        self._namespace, self._closed = namespace, with_moved(closed)
         self._own: dict[str, Any] = {}  # objects verified as the student's, by name
 
     def protocol(self, name: str, spec: ProtocolSpec) -> type[Any]:

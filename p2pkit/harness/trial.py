@@ -27,9 +27,9 @@ from typing import Any, ClassVar, NamedTuple, Self, TypeVar, cast
 import msgspec
 
 from p2pkit.cluster import Cluster
+from p2pkit.cluster.external import is_external
 from p2pkit.cluster.nemesis import Chaos, Following, Step, follow
 from p2pkit.cluster.run import Run
-from p2pkit.cluster.servers import is_external
 from p2pkit.core import ClusterError, Counters, CrashWarning, LabError, Rng
 from p2pkit.core.driver import patient_collector, seeded
 from p2pkit.faults import Link
@@ -213,7 +213,7 @@ class Trial:
     def __new__(cls, protocol: Any = None, *args: Any, **options: Any) -> Self:
         """Choose the kind of trial: external servers need one in real time."""
         if cls is Trial and is_external(protocol):
-            from p2pkit.harness.servers import ServerTrial
+            from p2pkit.harness.servers.trial import ServerTrial
 
             return cast("Self", super().__new__(ServerTrial))
         return super().__new__(cls)
@@ -702,6 +702,8 @@ class Trial:
 class Broken(AssertionError):
     """A property of a trial fails; `played` is the shrunk run that shows it."""
 
+    _pytest_report_hook = "p2pkit.harness.pytest_report:extend"
+
     def __init__(self, trial: Trial, found: Seeds, played: Played) -> None:
         again = f"trial.play(Case.read({played.case.text()!r}))"
         again += unmodified.replay_advice(trial.protocol)
@@ -711,6 +713,8 @@ class Broken(AssertionError):
 
 class Inconclusive(AssertionError):
     """A trial is inconclusive; `played` is an inconclusive run, if there is one."""
+
+    _pytest_report_hook = Broken._pytest_report_hook
 
     def __init__(self, reason: str, trial: Trial, played: Played | None = None) -> None:
         super().__init__(reason)

@@ -5,8 +5,11 @@ This package only reads data; it reaches nodes through their cluster.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
+import lazy_loader
+
+from p2pkit._aliases import getattr_for
 from p2pkit.core.events import Trace
 from p2pkit.observe.converged import gaps, missing
 from p2pkit.observe.snapshot import NodeSnapshot, Snapshot
@@ -33,16 +36,14 @@ __all__ = [
 ]
 
 
-def __getattr__(name: str) -> Any:
-    # Host processes import this room for its snapshots alone: networkx and the
-    # oracles are loaded where somebody asks for them.
-    from importlib import import_module
-
-    if name in ("check", "paths"):
-        return import_module(f"p2pkit.observe.{name}")
-    rooms = {"overlay_graph": "graph", "Kept": "kept"}
-    rooms |= {"read_churn": "inputs", "read_topology": "inputs"}
-    if name in rooms:
-        return getattr(import_module(f"p2pkit.observe.{rooms[name]}"), name)
-    message = f"module 'p2pkit.observe' has no attribute {name!r}"
-    raise AttributeError(message)
+# Host processes import this package only for snapshots, and need no networkx.
+_lazy, __dir__, _ = lazy_loader.attach(
+    __name__,
+    submodules={"check", "paths"},
+    submod_attrs={
+        "graph": ["overlay_graph"],
+        "inputs": ["read_churn", "read_topology"],
+        "kept": ["Kept"],
+    },
+)
+__getattr__ = getattr_for(__name__, _lazy)

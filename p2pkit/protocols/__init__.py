@@ -1,152 +1,61 @@
 """The protocols, each written to be read beside its paper.
 
-Each is imported on first use, so running Kademlia loads only Kademlia.
+Every registered class and its settings class can be imported from here, also those of
+add-ons. Each is loaded on first use, so running Kademlia loads only Kademlia.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from importlib import import_module
+from typing import Any
 
-import lazy_loader
+from p2pkit import _addons
+from p2pkit._aliases import getattr_for, moved_names
+from p2pkit.protocols.registry import BUILT_IN, own_targets
+from p2pkit.protocols.registry import PROTOCOLS as PROTOCOLS
+from p2pkit.protocols.registry import describe as describe
+from p2pkit.protocols.registry import named as named
 
-from p2pkit.protocols.registry import BUILT_IN, PROTOCOLS, describe, named
+_UNREGISTERED = (
+    "averaging:PushSum", "pubsub:PubSubConfig", "rumor:NaiveGossip",
+    "traversal:TraversalConfig",
+)  # fmt: skip
 
-if TYPE_CHECKING:
-    from p2pkit.protocols.anti_entropy import AntiEntropy, AntiEntropyConfig
-    from p2pkit.protocols.averaging import PairwiseAveraging, PushSum
-    from p2pkit.protocols.bitcoin import Bitcoin, BitcoinConfig
-    from p2pkit.protocols.bittorrent import (
-        BitTorrent,
-        BitTorrentConfig,
-        Tracker,
-        TrackerConfig,
-    )
-    from p2pkit.protocols.boinc import Boinc, BoincConfig
-    from p2pkit.protocols.central_index import CentralIndex, CentralIndexConfig
-    from p2pkit.protocols.chord import Chord, ChordConfig
-    from p2pkit.protocols.crdt import Crdt
-    from p2pkit.protocols.dynamo import Dynamo, DynamoConfig
-    from p2pkit.protocols.gnutella import (
-        Gnutella,
-        GnutellaConfig,
-        Supernodes,
-        SupernodesConfig,
-    )
-    from p2pkit.protocols.hyparview import HyParView, HyParViewConfig
-    from p2pkit.protocols.ipfs import Ipfs, IpfsConfig
-    from p2pkit.protocols.kademlia import Kademlia, KademliaConfig
-    from p2pkit.protocols.peer_sampling import Cyclon, CyclonConfig
-    from p2pkit.protocols.plumtree import Plumtree, PlumtreeConfig
-    from p2pkit.protocols.privacy import Dandelion, Diffusion, Onion
-    from p2pkit.protocols.pubsub import (
-        Direct,
-        Floodsub,
-        Gossipsub,
-        GossipsubConfig,
-        PubSubConfig,
-    )
-    from p2pkit.protocols.rumor import NaiveGossip, Rumor, RumorConfig
-    from p2pkit.protocols.storage import Storage, StorageConfig
-    from p2pkit.protocols.streaming import Stream, StreamConfig
-    from p2pkit.protocols.swim import Serf, Swim, SwimConfig
-    from p2pkit.protocols.traversal import TraversalConfig, Turn, TurnConfig
-    from p2pkit.protocols.updates import Updates, UpdatesConfig
-    from p2pkit.protocols.vivaldi import Vivaldi, VivaldiConfig
 
-__all__ = [
-    "PROTOCOLS",
-    "AntiEntropy",
-    "AntiEntropyConfig",
-    "BitTorrent",
-    "BitTorrentConfig",
-    "Bitcoin",
-    "BitcoinConfig",
-    "Boinc",
-    "BoincConfig",
-    "CentralIndex",
-    "CentralIndexConfig",
-    "Chord",
-    "ChordConfig",
-    "Crdt",
-    "Cyclon",
-    "CyclonConfig",
-    "Dandelion",
-    "Diffusion",
-    "Direct",
-    "Dynamo",
-    "DynamoConfig",
-    "Floodsub",
-    "Gnutella",
-    "GnutellaConfig",
-    "Gossipsub",
-    "GossipsubConfig",
-    "HyParView",
-    "HyParViewConfig",
-    "Ipfs",
-    "IpfsConfig",
-    "Kademlia",
-    "KademliaConfig",
-    "NaiveGossip",
-    "Onion",
-    "PairwiseAveraging",
-    "Plumtree",
-    "PlumtreeConfig",
-    "PubSubConfig",
-    "PushSum",
-    "Rumor",
-    "RumorConfig",
-    "Serf",
-    "Storage",
-    "StorageConfig",
-    "Stream",
-    "StreamConfig",
-    "Supernodes",
-    "SupernodesConfig",
-    "Swim",
-    "SwimConfig",
-    "Tracker",
-    "TrackerConfig",
-    "TraversalConfig",
-    "Turn",
-    "TurnConfig",
-    "Updates",
-    "UpdatesConfig",
-    "Vivaldi",
-    "VivaldiConfig",
-    "describe",
-    "named",
-]
+def _targets(*, installed: bool) -> Iterator[list[str]]:
+    """Yield the module and the class of each export, the cheapest to find first."""
+    for one in (*BUILT_IN.values(), *_UNREGISTERED):
+        yield f"{__name__}.{one}".split(":")
+    yield from (one.split(":") for one in own_targets().values())
+    if installed:
+        others = _addons.installed(_addons.PROTOCOLS).values()
+        yield from (one.split(":") for some in others for one in some if ":" in one)
 
-_EXPORTS = {
-    "anti_entropy": ["AntiEntropy", "AntiEntropyConfig"],
-    "averaging": ["PairwiseAveraging", "PushSum"],
-    "bitcoin": ["Bitcoin", "BitcoinConfig"],
-    "bittorrent": ["BitTorrent", "BitTorrentConfig", "Tracker", "TrackerConfig"],
-    "boinc": ["Boinc", "BoincConfig"],
-    "central_index": ["CentralIndex", "CentralIndexConfig"],
-    "chord": ["Chord", "ChordConfig"],
-    "crdt": ["Crdt"],
-    "dynamo": ["Dynamo", "DynamoConfig"],
-    "gnutella": ["Gnutella", "GnutellaConfig", "Supernodes", "SupernodesConfig"],
-    "hyparview": ["HyParView", "HyParViewConfig"],
-    "ipfs": ["Ipfs", "IpfsConfig"],
-    "kademlia": ["Kademlia", "KademliaConfig"],
-    "peer_sampling": ["Cyclon", "CyclonConfig"],
-    "plumtree": ["Plumtree", "PlumtreeConfig"],
-    "privacy": ["Dandelion", "Diffusion", "Onion"],
-    "pubsub": ["Direct", "Floodsub", "Gossipsub", "GossipsubConfig", "PubSubConfig"],
-    "rumor": ["NaiveGossip", "Rumor", "RumorConfig"],
-    "storage": ["Storage", "StorageConfig"],
-    "streaming": ["Stream", "StreamConfig"],
-    "swim": ["Serf", "Swim", "SwimConfig"],
-    "traversal": ["TraversalConfig", "Turn", "TurnConfig"],
-    "updates": ["Updates", "UpdatesConfig"],
-    "vivaldi": ["Vivaldi", "VivaldiConfig"],
-}
 
-for _target in BUILT_IN.values():  # a registered class needs no line above
-    _folder, _class = _target.split(":")
-    if _class not in _EXPORTS.setdefault(_folder, []):
-        _EXPORTS[_folder].append(_class)
+def _exported(name: str) -> Any:
+    if name == "__all__":
+        kinds = [kind for _, kind in _targets(installed=False)]
+        configs = [f"{kind}Config" for kind in kinds]
+        found = filter(_exists, {*kinds, *configs, *moved_names(__name__)})
+        return sorted([*found, "PROTOCOLS", "describe", "named"])
+    for module, kind in _targets(installed=True) if name[:1].isupper() else ():
+        if name in (kind, f"{kind}Config") and hasattr(import_module(module), name):
+            return globals().setdefault(name, getattr(import_module(module), name))
+    reason = f"module {__name__!r} has no attribute {name!r}"
+    raise AttributeError(reason)
 
-__getattr__, __dir__, _ = lazy_loader.attach(__name__, submod_attrs=_EXPORTS)
+
+def _exists(name: str) -> bool:
+    try:
+        __getattr__(name)
+    except (AttributeError, ModuleNotFoundError):  # the latter if its add-on is gone
+        return False
+    return True
+
+
+def __dir__() -> list[str]:
+    return list(__getattr__("__all__"))
+
+
+__getattr__ = getattr_for(__name__, _exported)

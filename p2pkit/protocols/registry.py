@@ -1,6 +1,6 @@
-"""The registry of the kit's protocols and those of installed packages.
+"""The registry of protocols: the kit's own, and those that add-ons register.
 
-A protocol is imported when it is looked up, and its description when that is asked for.
+A protocol is imported when it is looked up, and its description on first use.
 """
 
 from __future__ import annotations
@@ -19,68 +19,59 @@ from pkgutil import resolve_name
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Literal
 
+from p2pkit import _addons
+from p2pkit._aliases import resolve
 from p2pkit.core import Crashed, LocalProtocolError
 
 if TYPE_CHECKING:
     from p2pkit.core.description import Description, PanelTable
 
-GROUP = "p2pkit.protocols"
-"""The entry-point group in which a package registers ``name = "module:Class"``."""
 
 BUILT_IN = {
     "anti-entropy": "anti_entropy:AntiEntropy",
     "averaging": "averaging:PairwiseAveraging",
-    "bitcoin": "bitcoin:Bitcoin",
-    "bittorrent": "bittorrent:BitTorrent",
-    "boinc": "boinc:Boinc",
     "central-index": "central_index:CentralIndex",
     "chord": "chord:Chord",
-    "crdt": "crdt:Crdt",
     "cyclon": "peer_sampling:Cyclon",
-    "dandelion": "privacy:Dandelion",
     "direct": "pubsub:Direct",
-    "dynamo": "dynamo:Dynamo",
-    "ed2k-server": "edonkey:Ed2kServer",
-    "edonkey": "edonkey:Edonkey",
     "floodsub": "pubsub:Floodsub",
     "gnutella": "gnutella:Gnutella",
     "gossipsub": "pubsub:Gossipsub",
     "hyparview": "hyparview:HyParView",
-    "ipfs": "ipfs:Ipfs",
     "kademlia": "kademlia:Kademlia",
-    "onion": "privacy:Onion",
     "plumtree": "plumtree:Plumtree",
     "rumor": "rumor:Rumor",
     "serf": "swim:Serf",
-    "storage": "storage:Storage",
-    "stream": "streaming:Stream",
     "supernodes": "gnutella:Supernodes",
     "swim": "swim:Swim",
-    "tracker": "bittorrent:Tracker",
     "turn": "traversal:Turn",
-    "updates": "updates:Updates",
     "vivaldi": "vivaldi:Vivaldi",
 }
-"""``folder:Class`` by name. A folder's ``description.py`` maps its classes to their
-descriptions in ``DESCRIPTIONS``, which keeps them out of the listings."""
+"""The kit's own protocols, as ``folder:Class`` by name."""
 
 PACKAGE = "p2pkit.protocols"
 
 FILE_AND_CLASS = re.compile(r"(.+\.py)(?::(\w*))?")
 
-FOLDERS = frozenset(one.partition(":")[0] for one in BUILT_IN.values())
+
+def own_targets() -> dict[str, str]:
+    """Return ``module:Class`` by name for the kit and the add-ons inside p2pkit."""
+    kit = {name: f"{PACKAGE}.{one}" for name, one in BUILT_IN.items()}
+    return dict(sorted((kit | _addons.bundled(_addons.PROTOCOLS)).items()))
 
 
 @cache
-def _installed() -> dict[str, list[str]]:
-    """Return the ``module:Class`` entry points of installed packages, by name."""
-    from importlib.metadata import entry_points
+def protocol_packages() -> tuple[str, ...]:
+    """Return the packages of p2pkit that hold a registered protocol."""
+    return tuple(dict.fromkeys(one.partition(":")[0] for one in own_targets().values()))
 
-    found: dict[str, list[str]] = {}
-    for one in entry_points(group=GROUP):
-        if one.name not in BUILT_IN and one.value not in found.get(one.name, ()):
-            found.setdefault(one.name, []).append(one.value)
-    return dict(sorted(found.items()))
+
+def package_of(module: str) -> str | None:
+    """Return the protocol package of p2pkit that holds a module, if there is one."""
+    if module.startswith(f"{PACKAGE}."):  # the kit's own need no add-on's manifest
+        return ".".join(module.split(".")[:3])
+    packages = protocol_packages() if module.startswith("p2pkit.") else ()
+    return next((one for one in packages if f"{module}.".startswith(f"{one}.")), None)
 
 
 class Registry(Mapping[str, type[Any]]):
@@ -88,25 +79,18 @@ class Registry(Mapping[str, type[Any]]):
 
     def __getitem__(self, name: str) -> type[Any]:
         if name in BUILT_IN:
-            found: type[Any] = resolve_name(f"{PACKAGE}.{BUILT_IN[name]}")
-            return found
-        target, *others = _installed()[name]
-        if others:
-            reason = (
-                f"the protocol {name!r} is registered as both {target} and "
-                f"{others[0]}: uninstall one of the two packages"
-            )
-            raise LocalProtocolError(reason)
-        return require_protocol(load(target, f"the protocol {name!r}"), target)
+            return require_protocol(resolve_name(f"{PACKAGE}.{BUILT_IN[name]}"), name)
+        found = _addons.load(_addons.PROTOCOLS, name)
+        return require_protocol(found, f"what is registered as {name!r}")
 
     def __contains__(self, name: object) -> bool:
-        return name in BUILT_IN or name in _installed()
+        return name in BUILT_IN or name in own_targets() or name in list(self)
 
     def __iter__(self) -> Iterator[str]:
-        return iter([*BUILT_IN, *_installed()])
+        return iter({**own_targets(), **_addons.installed(_addons.PROTOCOLS)})
 
     def __len__(self) -> int:
-        return len(BUILT_IN) + len(_installed())
+        return sum(1 for _ in self)
 
 
 PROTOCOLS = Registry()
@@ -235,9 +219,10 @@ def named(name: str) -> type[Any] | None:
             return PROTOCOLS[name]
         found = getattr(sys.modules[PACKAGE], kind, None) if kind else None
         return found if isinstance(found, type) else None
-    if folder := _folder_of(module):  # the class may have moved within its folder
-        return getattr(import_module(f"{PACKAGE}.{folder}"), kind, None)
-    for one, (target, *_) in _installed().items():
+    package = _registered_package(resolve(module))
+    if package is not None:  # the class may have moved within its package
+        return getattr(import_module(package), kind, None)
+    for one, (target, *_) in _addons.installed(_addons.PROTOCOLS).items():
         if re.split("[.:]", target)[0] == module.partition(".")[0]:
             found = PROTOCOLS[one]
             if (found.__module__, found.__name__) == (module, kind):
@@ -245,19 +230,19 @@ def named(name: str) -> type[Any] | None:
     return None
 
 
-def _folder_of(module: str) -> str | None:
-    folder = module.removeprefix(f"{PACKAGE}.").partition(".")[0]
-    return folder if module.startswith(f"{PACKAGE}.") and folder in FOLDERS else None
+def _registered_package(module: str) -> str | None:
+    package = package_of(module)
+    is_kit = any(package == f"{PACKAGE}.{x.split(':')[0]}" for x in BUILT_IN.values())
+    return package if is_kit or (package and package in protocol_packages()) else None
 
 
 def described_in(module: str) -> Mapping[type, Description]:
-    """Return the descriptions of the kit's protocol folder that holds a module."""
-    folder = _folder_of(module)
-    if folder is None:
-        return {}
-    found = import_module(f"{PACKAGE}.{folder}.description")
-    descriptions: Mapping[type, Description] = found.DESCRIPTIONS
-    return descriptions
+    """Return the descriptions of the protocol package of p2pkit that holds a module.
+
+    They are the ``DESCRIPTIONS`` of its ``description.py``, outside the listings.
+    """
+    package = _registered_package(module)
+    return import_module(f"{package}.description").DESCRIPTIONS if package else {}
 
 
 def declared(kind: type[Any]) -> tuple[type[Any] | None, Description]:

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 import nbformat
 
-from p2pkit.cli.lab import OFFLINE
+from p2pkit.classroom.cli.lab import OFFLINE
 
 START_MS = 60_000
 LIMIT_MS = 30_000

@@ -4,7 +4,7 @@ import socket
 import sys
 from typing import Any
 
-from p2pkit.cluster import Server
+from p2pkit.harness import Server
 from tests.cluster import little_server
 from tests.cluster.little_server import PORT, ask
 

@@ -6,7 +6,7 @@ import pytest
 
 from p2pkit import Cluster
 from p2pkit.attacks.spoofing import KademliaProber
-from p2pkit.classroom.amplification import (
+from p2pkit.classroom.experiments.amplification import (
     RESTRAINED,
     kademlia_levers,
     levers,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from p2pkit.classroom.attack_experiments import (
+from p2pkit.classroom.experiments.attack_experiments import (
     AFTER,
     BEFORE,
     DEFENSES,
@@ -16,7 +16,7 @@ from p2pkit.classroom.attack_experiments import (
     phases,
     sieges,
 )
-from p2pkit.classroom.tables.attacks import rows
+from p2pkit.classroom.published.attacks import rows
 from p2pkit.core import LabError
 from tests.sizes import large, thorough
 

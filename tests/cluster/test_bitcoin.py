@@ -8,10 +8,10 @@ import pytest
 
 from p2pkit import Cluster
 from p2pkit.cli.node import NodePlan, run_call
-from p2pkit.protocols.bitcoin import COIN, Bitcoin
-from p2pkit.protocols.bitcoin import messages as m
-from p2pkit.protocols.bitcoin.wallet import Wallet
-from p2pkit.protocols.bitcoin.wire import KINDS
+from p2pkit.systems.bitcoin.protocol import COIN, Bitcoin
+from p2pkit.systems.bitcoin.protocol import messages as m
+from p2pkit.systems.bitcoin.protocol.wallet import Wallet
+from p2pkit.systems.bitcoin.protocol.wire import KINDS
 from tests.wireshark import complaints, fields, needs_tshark
 
 

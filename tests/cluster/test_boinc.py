@@ -9,11 +9,12 @@ from contextlib import closing
 
 import pytest
 
-from p2pkit import Cluster, volunteers
-from p2pkit.protocols.boinc import Boinc
-from p2pkit.protocols.boinc.database import Host, Unit
-from p2pkit.protocols.boinc.wire import PART, number
-from p2pkit.services.boinc import ProjectFile, program_of
+from p2pkit import Cluster
+from p2pkit.systems.boinc import volunteers
+from p2pkit.systems.boinc.protocol import Boinc
+from p2pkit.systems.boinc.protocol.database import Host, Unit
+from p2pkit.systems.boinc.protocol.wire import PART, number
+from p2pkit.systems.boinc.service import ProjectFile, program_of
 from tests.boinc_clients import PATIENCE_S, Client, Server
 from tests.cluster.private import needs_private_network
 

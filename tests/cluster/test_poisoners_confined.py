@@ -5,18 +5,13 @@ from contextlib import closing
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.attacks import (
-    BlackHole,
-    IndexPoisoner,
-    Replayer,
-    StreamPolluter,
-    ValuePoisoner,
-)
+from p2pkit.attacks import BlackHole, IndexPoisoner, Replayer, ValuePoisoner
 from p2pkit.core import ForbiddenTarget
 from p2pkit.core.addresses import NO_NODE_OF_OURS
 from p2pkit.protocols import Gossipsub, Kademlia
 from p2pkit.protocols.kademlia import messages as m
-from p2pkit.protocols.streaming import Stream
+from p2pkit.systems.streaming.attacks import StreamPolluter
+from p2pkit.systems.streaming.protocol import Stream
 from tests.cluster.test_forbidden_targets import Trap
 
 ATTACKERS = {

@@ -6,13 +6,13 @@ from itertools import pairwise
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.classroom.privacy import hop_views
 from p2pkit.core import Finished, RemoteProtocolError, Rng
 from p2pkit.core.addresses import NO_NODE_OF_OURS
 from p2pkit.observe.paths import hops_of, labels
-from p2pkit.protocols.privacy import Dandelion, Onion, layers
-from p2pkit.protocols.privacy.directory import Key
-from p2pkit.protocols.privacy.onion import Cell
+from p2pkit.systems.privacy.experiments import hop_views
+from p2pkit.systems.privacy.protocol import Dandelion, Onion, layers
+from p2pkit.systems.privacy.protocol.directory import Key
+from p2pkit.systems.privacy.protocol.onion import Cell
 
 
 def is_quiet(cluster):

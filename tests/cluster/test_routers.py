@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from p2pkit import Cluster, check
-from p2pkit.classroom.routers import dht, matrix, side_by_side, street
+from p2pkit.classroom.experiments.routers import dht, matrix, side_by_side, street
 from p2pkit.cluster import Router
 from p2pkit.cluster.routers.namespaces import why_no_routers
 from p2pkit.core import Delivered
@@ -266,7 +266,7 @@ def test_protocols_outlive_loss_restarts_and_a_dead_relay(where, kind, works):
 @needs_routers
 def test_an_ordinary_user_gets_routers(ordinary_user):
     code = (
-        "from p2pkit.classroom.routers import street\n"
+        "from p2pkit.classroom.experiments.routers import street\n"
         "with street(network='private') as net: print(net.routers.path(4, 8))"
     )
 

@@ -10,10 +10,10 @@ import pytest
 
 from p2pkit import Cluster
 from p2pkit.core import topologies
-from p2pkit.core.content import Content, draw
 from p2pkit.observe import search
 from p2pkit.protocols import Gnutella
 from p2pkit.protocols.gnutella import ExpandingRing, Flood, RandomWalk
+from p2pkit.sim.content import Content, draw
 from tests.sizes import large
 
 pytestmark = pytest.mark.timeout(180)  # 1,000 nodes start and link up

@@ -4,7 +4,6 @@ import os
 
 import pytest
 
-from p2pkit.cluster.servers.machine import Logged
 from p2pkit.core import ControlLost, LabError
 from p2pkit.harness import (
     Broken,
@@ -16,6 +15,7 @@ from p2pkit.harness import (
     last_write,
     linearizable,
 )
+from p2pkit.harness.servers.machine import Logged
 from tests.cluster.little_adapter import Little
 from tests.cluster.test_failed_steps import Quiet
 from tests.cluster.test_servers import pytestmark

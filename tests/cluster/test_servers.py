@@ -15,9 +15,9 @@ from typing import Any
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.cluster import Server
 from p2pkit.core import ClusterError, CrashWarning, LocalProtocolError, P2PError
 from p2pkit.faults import Constant, OneWayCut
+from p2pkit.harness import Server
 from tests.cluster.little_adapter import Little
 from tests.cluster.private import needs_private_network
 from tests.ordinary_user import OrdinaryUser

@@ -13,7 +13,7 @@ from p2pkit import Cluster
 from p2pkit.attacks import Eclipse
 from p2pkit.attacks.scene import EclipseScene
 from p2pkit.attacks.spoofing import Forged
-from p2pkit.classroom.testbed import Testbed, add_victim
+from p2pkit.classroom.lectures.testbed import Testbed, add_victim
 from p2pkit.cluster.director import director
 from p2pkit.cluster.scenes import start_scene
 from p2pkit.core import ClusterError, ForbiddenTarget, P2PError

@@ -8,11 +8,11 @@ from contextlib import contextmanager
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.classroom import storage
 from p2pkit.classroom.experiments import at_rest
 from p2pkit.cli.node import NodePlan, run_call
 from p2pkit.core import Crashed, LocalProtocolError, format_address
 from p2pkit.protocols import Crdt, Dynamo, Storage
+from p2pkit.systems.storage import experiments
 from tests.sizes import large
 
 
@@ -24,9 +24,9 @@ def test_a_third_is_killed_and_repair_stays_near_its_bound(nodes, k, n, round_s)
     # A process that waits for a busy processor shall not be sent its slices twice.
     settings = {"k": k, "n": n, "round_s": round_s, "resend_s": 2.0, "answer_s": 6.0}
     with Cluster(Storage, nodes, nodes, seed=7, progress="none", **settings) as cluster:
-        values = storage.fill(cluster.wait_ready(), 30, 100_000)
+        values = experiments.fill(cluster.wait_ready(), 30, 100_000)
 
-        found = storage.outage(cluster, values, kill=nodes // 3)
+        found = experiments.outage(cluster, values, kill=nodes // 3)
 
         assert found.survived == found.survivable
         assert 1 <= found.repair_bytes / found.bound_bytes <= 1.3

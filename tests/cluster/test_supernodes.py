@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.classroom.crawler import crawl
+from p2pkit.classroom.experiments.crawler import crawl
 from p2pkit.core import Address, PeerUnreachable
 from p2pkit.protocols import CentralIndex, Supernodes
 

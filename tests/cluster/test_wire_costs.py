@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pkit.classroom import wire_costs
+from p2pkit.classroom.experiments import wire_costs
 from p2pkit.core import LocalProtocolError
 
 NEWS = bytes(200)

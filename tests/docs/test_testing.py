@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pkit.cli.trials import run_trials
+from p2pkit.harness.cli.trials import run_trials
 
 PAGE = Path(__file__).parents[2] / "docs" / "testing.md"
 BLOCK = re.compile(r'^```(\w+)(?: title="([^"]*)")?\n(.*?)^```$', re.M | re.S)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pkit.classroom import class_statistics
+from p2pkit.classroom.grading import class_statistics
 from p2pkit.observe.capture.packets import Packets
 from tests.walls import needs_walls
 

@@ -13,16 +13,16 @@ from msgspec.structs import replace
 from p2pkit.core import format_address
 from p2pkit.net import Network
 from p2pkit.protocols import BitTorrent, Kademlia
-from p2pkit.protocols.bittorrent import Magnet, Metainfo, Tracker
-from p2pkit.protocols.bittorrent import messages as m
-from p2pkit.protocols.bittorrent.messages import Version
-from p2pkit.protocols.bittorrent.pieces import BLOCK_BYTES, blocks
-from p2pkit.services.torrents import (
+from p2pkit.systems.bittorrent.protocol import Magnet, Metainfo, Tracker
+from p2pkit.systems.bittorrent.protocol import messages as m
+from p2pkit.systems.bittorrent.protocol.messages import Version
+from p2pkit.systems.bittorrent.protocol.pieces import BLOCK_BYTES, blocks
+from p2pkit.systems.bittorrent.service.torrents import (
     describe_path,
     open_store,
     settle,
 )
-from p2pkit.services.trackers import Announcer, join_dht
+from p2pkit.systems.bittorrent.service.trackers import Announcer, join_dht
 from tests.net.libtorrent_client import Client
 from tests.sizes import large
 

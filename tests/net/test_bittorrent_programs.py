@@ -22,9 +22,9 @@ from p2pkit.core import Address
 from p2pkit.net import Network
 from p2pkit.net.node import address_of, stream_socket
 from p2pkit.protocols import BitTorrent
-from p2pkit.protocols.bittorrent import Metainfo, Tracker
-from p2pkit.services.torrents import describe_path, open_store, settle
-from p2pkit.services.trackers import Announcer, announcing
+from p2pkit.systems.bittorrent.protocol import Metainfo, Tracker
+from p2pkit.systems.bittorrent.service.torrents import describe_path, open_store, settle
+from p2pkit.systems.bittorrent.service.trackers import Announcer, announcing
 from tests.sizes import large, thorough
 
 LIMIT_S = 120.0

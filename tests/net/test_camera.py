@@ -7,9 +7,9 @@ import pytest
 
 from p2pkit.net.node import address_of, stream_socket
 from p2pkit.protocols import Stream
-from p2pkit.protocols.streaming import hls
-from p2pkit.services.stream import Camera, Screen
 from p2pkit.sim import Simulation
+from p2pkit.systems.streaming.protocol import hls
+from p2pkit.systems.streaming.service import Camera, Screen
 from tests.delivering import camera, fleet_of, in_loop, needs, ran
 from tests.sizes import large
 

@@ -9,8 +9,8 @@ import pytest
 from msgspec import structs
 
 from p2pkit import Cluster
-from p2pkit.cli.trials import run_conform
 from p2pkit.core import Address, format_address
+from p2pkit.harness.cli.trials import run_conform
 from p2pkit.harness.conformance import Found, conform
 from p2pkit.protocols import Gnutella, Kademlia, Swim
 from p2pkit.protocols.gnutella.flooding import Coin, Everybody

@@ -9,11 +9,11 @@ from contextlib import ExitStack
 
 import pytest
 
-from p2pkit.cli.edonkey import run_get
 from p2pkit.core import LocalProtocolError, P2PError
-from p2pkit.protocols.edonkey import link_of
-from p2pkit.protocols.edonkey.config import PART_BYTES
-from p2pkit.services.edonkey import downloading, files_in, hash_file
+from p2pkit.systems.edonkey.cli import run_get
+from p2pkit.systems.edonkey.protocol import link_of
+from p2pkit.systems.edonkey.protocol.config import PART_BYTES
+from p2pkit.systems.edonkey.service import downloading, files_in, hash_file
 from tests.cluster.processes import until
 from tests.edonkey import P2PKIT, next_event, started
 

@@ -12,10 +12,10 @@ import pytest
 from typer.testing import CliRunner
 
 from p2pkit.cli.app import app
-from p2pkit.protocols.ipfs import Blocks, Cid, ContentError, add, car, export_car
-from p2pkit.protocols.ipfs.bitswap import Bitswap, Want
-from p2pkit.protocols.ipfs.ledger import Ledger
-from p2pkit.services.ipfs import open_blocks
+from p2pkit.systems.ipfs.protocol import Blocks, Cid, ContentError, add, car, export_car
+from p2pkit.systems.ipfs.protocol.bitswap import Bitswap, Want
+from p2pkit.systems.ipfs.protocol.ledger import Ledger
+from p2pkit.systems.ipfs.service import open_blocks
 from tests.dags import BAD
 
 FILM = Random(7).randbytes(1_000_000)

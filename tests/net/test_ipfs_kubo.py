@@ -13,8 +13,8 @@ import pytest
 
 from p2pkit import Cluster
 from p2pkit.core import Crashed
-from p2pkit.protocols.ipfs import Ipfs, Profile
-from p2pkit.services.ipfs import add_path
+from p2pkit.systems.ipfs.protocol import Ipfs, Profile
+from p2pkit.systems.ipfs.service import add_path
 from tests.cluster.private import needs_private_network
 from tests.net.kubo import KUBO, LIMIT_S, Kubo
 from tests.sizes import large, thorough

@@ -10,7 +10,7 @@ from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
 
-from p2pkit.protocols.updates import Liar, RollbackRefused, indexes
+from p2pkit.systems.updates.protocol import Liar, RollbackRefused, indexes
 from tests.delivering import deb, fleet_of, in_loop, needs, ran, wheel
 from tests.sizes import large
 

@@ -8,7 +8,7 @@ import pytest
 
 from p2pkit.core import RequestTimeout
 from p2pkit.protocols.http import HttpCodec, HttpFraming, Request, Response
-from p2pkit.services.web import Streamed, serving
+from p2pkit.systems.web import Streamed, serving
 
 DIGITS = b"0123456789"
 

@@ -8,7 +8,7 @@ from itertools import pairwise
 
 from IPython.core.inputtransformer2 import TransformerManager
 
-from p2pkit.classroom.course import LINK, PARTS, student_files
+from p2pkit.classroom.lectures.course import LINK, PARTS, student_files
 from tests.notebooks.lectures import LECTURES, ROOT, cells
 
 ORDER = [name for names in PARTS.values() for name in names]

@@ -5,7 +5,7 @@ import sys
 import nbformat
 import pytest
 
-from p2pkit.classroom.testbed import Testbed
+from p2pkit.classroom.lectures.testbed import Testbed
 from tests.notebooks.lectures import ROOT, STORED_SEED, under_test
 from tests.notebooks.run_lectures import NBVAL
 from tests.sizes import thorough

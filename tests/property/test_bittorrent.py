@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pkit.core import FrameTooLarge, RemoteProtocolError
-from p2pkit.protocols.bittorrent import messages as m
-from p2pkit.protocols.bittorrent.extensions import introduction, peers_message
+from p2pkit.systems.bittorrent.protocol import messages as m
+from p2pkit.systems.bittorrent.protocol.extensions import introduction, peers_message
 from tests.one_swarm_peer import CONTENT, META, OTHER, greet, leecher, seeder
 
 NUMBER = st.integers(0, (1 << 32) - 1)

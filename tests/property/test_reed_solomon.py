@@ -6,7 +6,7 @@ from itertools import combinations
 import pytest
 
 from p2pkit.core import LocalProtocolError
-from p2pkit.protocols.storage import isal, reed_solomon
+from p2pkit.systems.storage.protocol import isal, reed_solomon
 
 both = pytest.mark.parametrize("code", [reed_solomon, isal], ids=["listing", "fast"])
 

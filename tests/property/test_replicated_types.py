@@ -8,8 +8,8 @@ from functools import reduce
 
 import pytest
 
-from p2pkit.protocols.crdt import LWWRegister, ORSet, PNCounter
-from p2pkit.protocols.dynamo.versions import Siblings, keep_siblings
+from p2pkit.systems.storage.crdt import LWWRegister, ORSet, PNCounter
+from p2pkit.systems.storage.dynamo.versions import Siblings, keep_siblings
 
 SCHEDULES = range(1000)
 WRITERS = b"a", b"b", b"c"

@@ -2,11 +2,11 @@
 
 import pytest
 
-from p2pkit.classroom import storage
 from p2pkit.classroom.experiments import at_rest
 from p2pkit.core import P2PError
 from p2pkit.core.libraries import public_key
 from p2pkit.protocols import AntiEntropy, Chord, Crdt, Dynamo, Kademlia, Storage
+from p2pkit.systems.storage import experiments
 
 
 @pytest.mark.parametrize(
@@ -14,7 +14,7 @@ from p2pkit.protocols import AntiEntropy, Chord, Crdt, Dynamo, Kademlia, Storage
 )
 def test_values_keep_their_keys_in_a_cluster_of_another_size(tmp_path, protocol, other):
     with at_rest(protocol, 8, 7) as old:
-        values = storage.fill(old, 20, 500)
+        values = experiments.fill(old, 20, 500)
         old.advance(1)
         old.kill(3)
         old.backup(tmp_path)
@@ -22,7 +22,7 @@ def test_values_keep_their_keys_in_a_cluster_of_another_size(tmp_path, protocol,
     with at_rest(protocol, 5, 8, **other) as new:
         new.restore(tmp_path)
 
-        assert storage.readable(new, values) == set(values)
+        assert experiments.readable(new, values) == set(values)
 
 
 def test_signed_items_come_back_without_their_secret(tmp_path):

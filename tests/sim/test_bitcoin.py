@@ -7,12 +7,12 @@ import pytest
 from pytest import approx  # noqa: PT013
 
 from p2pkit import Cluster
-from p2pkit.attacks.selfish import SelfishMiner
-from p2pkit.classroom import chain
-from p2pkit.classroom.chain import Regtest
 from p2pkit.core import LocalProtocolError, PeerUnreachable
-from p2pkit.protocols.bitcoin import COIN, Bitcoin, Refused, Reorganized
-from p2pkit.protocols.bitcoin.wallet import Wallet
+from p2pkit.systems.bitcoin import experiments
+from p2pkit.systems.bitcoin.attacks import SelfishMiner
+from p2pkit.systems.bitcoin.experiments import Regtest
+from p2pkit.systems.bitcoin.protocol import COIN, Bitcoin, Refused, Reorganized
+from p2pkit.systems.bitcoin.protocol.wallet import Wallet
 from tests.sizes import large
 
 WAYS = [{}, {"sync": "blocks"}, {"compact": True}]
@@ -159,22 +159,24 @@ def within_error(odds, tries):
 @pytest.mark.parametrize("tries", [4_000, large(100_000)])
 def test_nakamotos_table_reproduces_in_closed_form_and_by_dice(tries):
     for share, z, odds in TABLE:
-        rate = chain.double_spend_rate(share, z, tries, mean_time=True)
-        exact = chain.double_spend_odds(share, z)
+        rate = experiments.double_spend_rate(share, z, tries, mean_time=True)
+        exact = experiments.double_spend_odds(share, z)
 
-        assert round(chain.nakamoto_odds(share, z), 7) == odds
+        assert round(experiments.nakamoto_odds(share, z), 7) == odds
         assert rate == within_error(odds, tries)
-        assert chain.double_spend_rate(share, z, tries) == within_error(exact, tries)
+        assert experiments.double_spend_rate(share, z, tries) == within_error(
+            exact, tries
+        )
 
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("tries", [20, large(400)])
 def test_double_spends_on_nodes_succeed_as_often_as_the_formula_says(tries):
-    sales = [chain.double_spend(0.3, 2, seed=seed) for seed in range(tries)]
+    sales = [experiments.double_spend(0.3, 2, seed=seed) for seed in range(tries)]
 
     assert {one.seen for one in sales} == {COIN}
     lost = fmean(one.kept == 0 for one in sales)
-    assert lost == within_error(chain.double_spend_odds(0.3, 2), tries)
+    assert lost == within_error(experiments.double_spend_odds(0.3, 2), tries)
 
 
 @pytest.mark.parametrize(
@@ -187,14 +189,16 @@ def test_double_spends_on_nodes_succeed_as_often_as_the_formula_says(tries):
 )
 def test_selfish_mining_earns_what_eyal_and_sirer_say(share, revenues):
     for gamma, revenue in zip((0, 0.5, 1), revenues, strict=True):
-        assert round(chain.selfish_revenue(share, gamma), 3) == revenue
-        assert chain.selfish_rate(share, gamma, 200_000) == approx(revenue, abs=0.01)
+        assert round(experiments.selfish_revenue(share, gamma), 3) == revenue
+        assert experiments.selfish_rate(share, gamma, 200_000) == approx(
+            revenue, abs=0.01
+        )
 
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize(("blocks", "error"), [(2_000, 0.05), large(50_000, 0.01)])
 def test_a_selfish_node_earns_that_too(blocks, error):
-    assert chain.selfish_mining(0.4, blocks) == approx(0.484, abs=error)
+    assert experiments.selfish_mining(0.4, blocks) == approx(0.484, abs=error)
 
 
 @pytest.mark.timeout(300)
@@ -202,9 +206,9 @@ def test_a_selfish_node_earns_that_too(blocks, error):
     ("delay_s", "blocks"), [(240, 2_000), large(60, 12_000), large(12.6, 50_000)]
 )
 def test_forks_follow_the_exponential_law(delay_s, blocks):
-    law = chain.fork_odds(delay_s, 600, miners=4)
+    law = experiments.fork_odds(delay_s, 600, miners=4)
 
-    assert chain.fork_rate(delay_s, blocks=blocks) == approx(law, rel=0.1)
+    assert experiments.fork_rate(delay_s, blocks=blocks) == approx(law, rel=0.1)
 
 
 @pytest.mark.parametrize("magic", ["fabfb5da", "dab5bffa"])

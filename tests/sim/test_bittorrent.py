@@ -9,12 +9,16 @@ from statistics import mean
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.classroom.swarm import server_bound_s, spread, steady_interest
 from p2pkit.protocols import BitTorrent
-from p2pkit.protocols.bittorrent import BitTorrentConfig, MemoryStore
-from p2pkit.protocols.bittorrent.messages import Piece
-from p2pkit.protocols.bittorrent.pieces import describe_bytes
 from p2pkit.sim import Simulation
+from p2pkit.systems.bittorrent.experiments import (
+    server_bound_s,
+    spread,
+    steady_interest,
+)
+from p2pkit.systems.bittorrent.protocol import BitTorrentConfig, MemoryStore
+from p2pkit.systems.bittorrent.protocol.messages import Piece
+from p2pkit.systems.bittorrent.protocol.pieces import describe_bytes
 from tests.sizes import large
 
 CONTENT = random.Random(7).randbytes(1_000_000)

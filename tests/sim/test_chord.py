@@ -4,8 +4,8 @@ import statistics
 
 import pytest
 
-from p2pkit.classroom import chord_experiments as experiments
-from p2pkit.classroom.chord_experiments import churn_at, churn_run
+from p2pkit.classroom.experiments import chord_experiments as experiments
+from p2pkit.classroom.experiments.chord_experiments import churn_at, churn_run
 from p2pkit.core import LocalProtocolError
 from p2pkit.faults import Constant, Link
 from p2pkit.observe import check

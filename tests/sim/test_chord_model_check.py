@@ -5,7 +5,7 @@ Two that stay, or three, are Zave's r + 1 for lists of one successor, or of two.
 
 import pytest
 
-from p2pkit.classroom.model_check import (
+from p2pkit.classroom.experiments.model_check import (
     PATIENT,
     Machine,
     Place,

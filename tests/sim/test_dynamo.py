@@ -4,9 +4,9 @@ import pytest
 
 from p2pkit.classroom.experiments import at_rest
 from p2pkit.core import LocalProtocolError, RequestTimeout
-from p2pkit.harness.stores import CRDTS, register_trial, replicas_agree
 from p2pkit.harness.zoo import BUGS, WHOLE, without
 from p2pkit.protocols import Crdt, Dynamo, Storage
+from p2pkit.systems.storage.trial import CRDTS, register_trial, replicas_agree
 from tests.sizes import large, thorough
 
 STORES = "crdt", "dynamo", "dynamo-register", "storage"

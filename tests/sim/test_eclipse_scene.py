@@ -3,7 +3,7 @@
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.attacks import Eclipse, Polluter
+from p2pkit.attacks import Eclipse
 from p2pkit.attacks.scene import KEY, PAGE, EclipseScene
 from p2pkit.cluster.director import director
 from p2pkit.cluster.scenes import start_scene
@@ -11,6 +11,7 @@ from p2pkit.core import P2PError
 from p2pkit.observe.frames import Scene
 from p2pkit.protocols import BitTorrent, Kademlia
 from p2pkit.protocols.kademlia.hardened import net_of
+from p2pkit.systems.bittorrent.attacks import Polluter
 from p2pkit.view import still
 from p2pkit.view.layout import Layouter
 from p2pkit.view.picture import ATTACKER_COLOR, POISONED

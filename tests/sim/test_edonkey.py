@@ -6,8 +6,8 @@ from unittest.mock import ANY
 import pytest
 
 from p2pkit.core import LocalProtocolError, PeerUnreachable, RemoteProtocolError
-from p2pkit.harness.edonkey import TRIAL
-from p2pkit.protocols.edonkey import (
+from p2pkit.sim import Simulation
+from p2pkit.systems.edonkey.protocol import (
     Ed2kLink,
     Ed2kServer,
     Edonkey,
@@ -16,10 +16,10 @@ from p2pkit.protocols.edonkey import (
     PartVerified,
     link_of,
 )
-from p2pkit.protocols.edonkey import messages as m
-from p2pkit.protocols.edonkey.download import Partial
-from p2pkit.protocols.edonkey.files import File, MemoryStore
-from p2pkit.sim import Simulation
+from p2pkit.systems.edonkey.protocol import messages as m
+from p2pkit.systems.edonkey.protocol.download import Partial
+from p2pkit.systems.edonkey.protocol.files import File, MemoryStore
+from p2pkit.systems.edonkey.trial import TRIAL
 from tests.edonkey import samples
 from tests.sizes import large
 
@@ -266,7 +266,7 @@ def test_the_trial_fails_if_parts_are_not_verified(monkeypatch):
         def digest(self):
             return ANY
 
-    target = "p2pkit.protocols.edonkey.download.Partial"
+    target = "p2pkit.systems.edonkey.protocol.download.Partial"
     monkeypatch.setattr(target, lambda offset: Partial(offset, AnyDigest()))
 
     assert TRIAL.play(0).outcome == "fails"

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.classroom.crawler import crawl
+from p2pkit.classroom.experiments.crawler import crawl
 from p2pkit.core import Address, LocalProtocolError
 from p2pkit.protocols import Supernodes
 from p2pkit.protocols.gnutella import QueryHeard, RoleChanged

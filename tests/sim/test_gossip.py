@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from p2pkit.classroom.epidemics import World, averaging, naive, rumor
-from p2pkit.classroom.tables import gossip
+from p2pkit.classroom.experiments.epidemics import World, averaging, naive, rumor
+from p2pkit.classroom.published import gossip
 from p2pkit.core.topologies import ring
 from p2pkit.faults import Loss, Partition
 from p2pkit.protocols import AntiEntropy, PairwiseAveraging
@@ -164,7 +164,7 @@ def test_anti_entropy_outlives_heavy_loss():
 
 RUN = """
 import sys
-from p2pkit.classroom.epidemics import NEWS, World
+from p2pkit.classroom.experiments.epidemics import NEWS, World
 from p2pkit.observe import Trace
 from p2pkit.protocols import AntiEntropy, PairwiseAveraging, Rumor
 

@@ -9,7 +9,8 @@ from p2pkit import Cluster
 from p2pkit.core import Crashed, PeerUnreachable
 from p2pkit.faults import Bandwidth
 from p2pkit.harness.zoo import WHOLE, without
-from p2pkit.protocols.ipfs import (
+from p2pkit.sim import Simulation
+from p2pkit.systems.ipfs.protocol import (
     BlockReceived,
     BlockRefused,
     Cid,
@@ -17,8 +18,7 @@ from p2pkit.protocols.ipfs import (
     Ipfs,
     Profile,
 )
-from p2pkit.protocols.libp2p.multistream import Noise
-from p2pkit.sim import Simulation
+from p2pkit.systems.ipfs.protocol.libp2p.multistream import Noise
 from tests.dags import BAD
 
 DATA = Random(7).randbytes(60_000)

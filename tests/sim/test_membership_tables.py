@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from p2pkit.classroom import swim_experiments
-from p2pkit.classroom.tables import broadcast, swim
+from p2pkit.classroom.experiments import swim_experiments
+from p2pkit.classroom.published import broadcast, swim
 from p2pkit.core import LabError
 from tests.sizes import large
 

@@ -2,9 +2,9 @@
 
 from p2pkit.core import Crashed
 from p2pkit.protocols import BitTorrent, BitTorrentConfig
-from p2pkit.protocols.bittorrent import MemoryStore, PieceVerified
-from p2pkit.protocols.bittorrent.pieces import describe_bytes
 from p2pkit.sim import Simulation
+from p2pkit.systems.bittorrent.protocol import MemoryStore, PieceVerified
+from p2pkit.systems.bittorrent.protocol.pieces import describe_bytes
 
 PIECE, COUNT = 1 << 18, 24
 

@@ -6,9 +6,7 @@ from statistics import fmean
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.classroom import privacy
-from p2pkit.classroom.epidemics import World
-from p2pkit.classroom.tables import privacy as table
+from p2pkit.classroom.experiments.epidemics import World
 from p2pkit.cluster.director import director
 from p2pkit.core import (
     Finished,
@@ -20,7 +18,10 @@ from p2pkit.core import (
 )
 from p2pkit.harness.zoo import BUGS, WHOLE, without
 from p2pkit.observe.paths import hops_of, labels
-from p2pkit.protocols.privacy import (
+from p2pkit.protocols.rumor import Learned, Rumor
+from p2pkit.systems.privacy import experiments as privacy
+from p2pkit.systems.privacy import published as table
+from p2pkit.systems.privacy.protocol import (
     Dandelion,
     Diffusion,
     Onion,
@@ -30,9 +31,8 @@ from p2pkit.protocols.privacy import (
     dandelion,
     layers,
 )
-from p2pkit.protocols.privacy.directory import Key
-from p2pkit.protocols.privacy.onion import Cell, Receipt
-from p2pkit.protocols.rumor import Learned, Rumor
+from p2pkit.systems.privacy.protocol.directory import Key
+from p2pkit.systems.privacy.protocol.onion import Cell, Receipt
 
 
 def virtual(protocol, nodes=8, **settings):

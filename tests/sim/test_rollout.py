@@ -3,13 +3,13 @@
 import pytest
 from msgspec.structs import replace
 
-from p2pkit.classroom.delivery import rollback
-from p2pkit.classroom.delivery.crowd import Crowd
+from p2pkit.classroom.experiments.crowd import Crowd
 from p2pkit.core import LocalProtocolError, PeerUnreachable
 from p2pkit.core.libraries import public_key
 from p2pkit.protocols import Updates, UpdatesConfig
-from p2pkit.protocols.updates import Liar, indexes
-from p2pkit.protocols.updates.messages import Entry
+from p2pkit.systems.updates.experiments import rollback
+from p2pkit.systems.updates.protocol import Liar, indexes
+from p2pkit.systems.updates.protocol.messages import Entry
 
 GOOD, BAD, SECRET = b"good" * 500, b"evil" * 500, bytes(32)
 

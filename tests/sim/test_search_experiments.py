@@ -11,7 +11,7 @@ from statistics import fmean, stdev
 import networkx as nx
 import pytest
 
-from p2pkit.classroom.search_experiments import (
+from p2pkit.classroom.experiments.search_experiments import (
     NETWORKS,
     compare,
     coverage,
@@ -20,11 +20,11 @@ from p2pkit.classroom.search_experiments import (
     strategies,
     tree_coverage,
 )
-from p2pkit.classroom.search_overlay import Overlay
+from p2pkit.classroom.experiments.search_overlay import Overlay
 from p2pkit.core import LabError
-from p2pkit.core.content import draw
 from p2pkit.observe import search
 from p2pkit.protocols.gnutella import Flood, RandomWalk
+from p2pkit.sim.content import draw
 
 
 @pytest.mark.parametrize("kind", sorted(NETWORKS))

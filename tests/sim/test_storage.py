@@ -4,13 +4,13 @@ import random
 
 import pytest
 
-from p2pkit.classroom import storage
 from p2pkit.classroom.experiments import at_rest
 from p2pkit.core import Id, LocalProtocolError, RequestTimeout
 from p2pkit.faults import Link
-from p2pkit.observe.fragments import fragments_left, placement
 from p2pkit.protocols import Storage
-from p2pkit.protocols.storage import Repaired
+from p2pkit.systems.storage import experiments
+from p2pkit.systems.storage.fragments import fragments_left, placement
+from p2pkit.systems.storage.protocol import Repaired
 
 
 class Rotting(Storage):
@@ -36,22 +36,22 @@ def test_a_value_comes_back_over_a_bad_link(size):
 @pytest.mark.parametrize(("k", "n", "exact"), [(1, 2, 0.99), (8, 16, 0.999994)])
 def test_availability_is_the_closed_form_within_three_errors(k, n, exact):
     with at_rest(Storage, 32, 7, k=k, n=n) as cluster:
-        storage.fill(cluster, 40, 16)
+        experiments.fill(cluster, 40, 16)
 
-        share, error = storage.sampled_unavailability(cluster, 0.1, 500_000)
+        share, error = experiments.sampled_unavailability(cluster, 0.1, 500_000)
 
-    assert round(1 - storage.unavailability(k, n, 0.1), 6) == exact
+    assert round(1 - experiments.unavailability(k, n, 0.1), 6) == exact
     assert abs(share - (1 - exact)) <= 3 * error < share / 2
 
 
 @pytest.mark.parametrize(("k", "n"), [(1, 2), (4, 8)])
 def test_before_anybody_notices_an_outage_k_fragments_are_enough(k, n):
     with at_rest(Storage, 16, 7, k=k, n=n, repair_at=0) as cluster:
-        values = storage.fill(cluster, 30, 100)
+        values = experiments.fill(cluster, 30, 100)
         cluster.kill(range(8))
         enough = {key for key, left in fragments_left(cluster).items() if left >= k}
 
-        assert storage.readable(cluster, values) == enough != set()
+        assert experiments.readable(cluster, values) == enough != set()
         with pytest.raises(RequestTimeout, match="bring nodes back"):
             cluster[9].get(min(values.keys() - enough))
 
@@ -59,7 +59,9 @@ def test_before_anybody_notices_an_outage_k_fragments_are_enough(k, n):
 @pytest.mark.parametrize(("k", "n"), [(1, 3), (4, 8)])
 def test_repair_saves_what_can_be_saved_near_its_bound(k, n):
     with at_rest(Storage, 24, 7, k=k, n=n) as cluster:
-        found = storage.outage(cluster, storage.fill(cluster, 30, 64_000), kill=8)
+        found = experiments.outage(
+            cluster, experiments.fill(cluster, 30, 64_000), kill=8
+        )
 
     assert found.survived == found.survivable
     assert 1 <= found.repair_bytes / found.bound_bytes <= 1.1
@@ -108,17 +110,17 @@ def test_a_duplicate_makes_room_for_a_fragment_that_is_missing():
 
 def test_values_are_found_after_the_cluster_has_grown():
     with at_rest(Storage, 4, 7) as cluster:
-        values = storage.fill(cluster, 10, 100)
+        values = experiments.fill(cluster, 10, 100)
 
         cluster.add(20)
 
-        assert storage.readable(cluster, values) == set(values)
+        assert experiments.readable(cluster, values) == set(values)
 
 
 @pytest.mark.parametrize("k", [1, 3])
 def test_retired_nodes_hand_their_fragments_off(k):
     with at_rest(Storage, 9, 7, k=k) as cluster:
-        values = storage.fill(cluster, 20, 100)
+        values = experiments.fill(cluster, 20, 100)
 
         for old in cluster[:5]:
             cluster[8].retire(old.address)
@@ -140,12 +142,12 @@ def test_a_put_that_reached_only_w_nodes_is_completed():
 
 def test_rotten_fragments_are_read_around_and_replaced():
     with at_rest(Rotting, 4, 7, audit_s=10.0) as cluster:
-        values = storage.fill(cluster, 8, 100)
+        values = experiments.fill(cluster, 8, 100)
 
         for pair in (cluster[:2], cluster[2:]):
             for node in pair:
                 node.rot()
-            assert storage.readable(cluster, values) == set(values)
+            assert experiments.readable(cluster, values) == set(values)
             cluster.advance(30)
 
 

@@ -5,15 +5,16 @@ from statistics import mean
 import pytest
 from msgspec.structs import replace
 
-from p2pkit.classroom.delivery import near_bound, piece_times, show
-from p2pkit.classroom.delivery.crowd import Crowd
+from p2pkit.classroom.experiments.crowd import Crowd
 from p2pkit.core import LabError, LocalProtocolError
 from p2pkit.core.libraries import public_key
 from p2pkit.faults import Constant, Link, Partition
 from p2pkit.harness.zoo import WHOLE, without
 from p2pkit.protocols import Stream, StreamConfig
-from p2pkit.protocols.streaming import Buffered, ChunkRefused, Skipped
-from p2pkit.protocols.streaming.messages import Announce, Chunk, Pull
+from p2pkit.systems.bittorrent.on_demand import piece_times
+from p2pkit.systems.streaming.experiments import near_bound, show
+from p2pkit.systems.streaming.protocol import Buffered, ChunkRefused, Skipped
+from p2pkit.systems.streaming.protocol.messages import Announce, Chunk, Pull
 from tests.sizes import large, thorough
 
 ways = pytest.mark.parametrize("way", ["mesh", "trees"])

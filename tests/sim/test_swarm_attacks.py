@@ -6,9 +6,9 @@ from contextlib import contextmanager
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.attacks.swarm import FalseSeeder, Polluter, RequestFlooder
-from p2pkit.protocols.bittorrent import BitTorrent, MemoryStore, PieceRefused
-from p2pkit.protocols.bittorrent.pieces import describe_bytes
+from p2pkit.systems.bittorrent.attacks import FalseSeeder, Polluter, RequestFlooder
+from p2pkit.systems.bittorrent.protocol import BitTorrent, MemoryStore, PieceRefused
+from p2pkit.systems.bittorrent.protocol.pieces import describe_bytes
 from tests.sizes import large
 
 CONTENT = random.Random(1).randbytes(1_000_000)

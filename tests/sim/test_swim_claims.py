@@ -7,8 +7,8 @@ import statistics
 
 import pytest
 
-from p2pkit.classroom import swim_experiments as experiments
-from p2pkit.classroom.swim_experiments import Group
+from p2pkit.classroom.experiments import swim_experiments as experiments
+from p2pkit.classroom.experiments.swim_experiments import Group
 from p2pkit.protocols.swim import SwimConfig
 from p2pkit.protocols.swim.beliefs import shortest_s, timeout_s
 from p2pkit.protocols.swim.dissemination import retransmits

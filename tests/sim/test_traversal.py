@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.classroom.routers import keep_alive, matrix, street
+from p2pkit.classroom.experiments.routers import keep_alive, matrix, street
 from p2pkit.cluster import Router
 from p2pkit.core import ClusterError, Delivered
 from p2pkit.faults import Link, OneWayCut, Uniform

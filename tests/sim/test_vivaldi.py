@@ -7,7 +7,7 @@ from statistics import fmean, median
 
 import pytest
 
-from p2pkit.classroom.tables import vivaldi as tables
+from p2pkit.classroom.published import vivaldi as tables
 from p2pkit.core import LabError
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Loss, Plan

@@ -7,14 +7,13 @@ import threading
 import pytest
 from matplotlib.figure import Figure
 
-from p2pkit import volunteers
-from p2pkit.classroom.boinc import vote
 from p2pkit.core import LocalProtocolError
 from p2pkit.harness.zoo import BUGS, WHOLE, without
-from p2pkit.protocols.boinc import Boinc, Refused
-from p2pkit.protocols.boinc.replication import wrong_probability
 from p2pkit.sim import Simulation
-from p2pkit.view.systems import boinc as pictures
+from p2pkit.systems.boinc import pictures, volunteers
+from p2pkit.systems.boinc.experiments import vote
+from p2pkit.systems.boinc.protocol import Boinc, Refused
+from p2pkit.systems.boinc.protocol.replication import wrong_probability
 
 
 def project(size=8, seed=7, **settings):

@@ -15,7 +15,7 @@ from typing import Any
 
 from p2pkit.core import LabError
 from p2pkit.core.libraries import load
-from p2pkit.core.tables import decoded, with_new_lines
+from p2pkit.observe.inputs.tables import decoded, with_new_lines
 
 Rows = list[list[str]]
 

@@ -57,6 +57,8 @@ class Lab:
     def all_closed(self) -> tuple[str, ...]:
         """All modules that exercises must not use, including the lab's checks."""
         found = [one for one in self.closed if one != CLASSROOM]
+        if "p2pkit.protocols" in self.closed:  # it exports the systems' protocols too
+            found.append("p2pkit.systems")
         if CLASSROOM in self.closed:
             rooms = {
                 one.name for one in iter_modules(import_module(CLASSROOM).__path__)

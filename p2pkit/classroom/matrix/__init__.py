@@ -11,7 +11,8 @@ from contextlib import closing
 from itertools import product
 from statistics import fmean
 
-from p2pkit.classroom.matrix import dht, groups, sharing, spying, work
+from p2pkit._addons import ATTACK_MATRIX, load_all
+from p2pkit.classroom.matrix import dht, groups
 from p2pkit.classroom.matrix.drawing import heat_map
 from p2pkit.classroom.matrix.model import Attack, Cell, Outcome
 from p2pkit.classroom.published import chosen, row
@@ -19,7 +20,8 @@ from p2pkit.harness.parallel import spread
 
 __all__ = ["ATTACKS", "Cell", "heat_map", "rows"]
 
-_ALL = dht.ATTACKS + sharing.ATTACKS + groups.ATTACKS + work.ATTACKS + spying.ATTACKS
+_ALL: list[Attack] = [*dht.ATTACKS, *groups.ATTACKS]
+_ALL += [one for some in load_all(ATTACK_MATRIX).values() for one in some]
 SYSTEMS = list(dict.fromkeys(one.system.lower() for one in _ALL))
 ATTACKS = sorted(_ALL, key=lambda one: SYSTEMS.index(one.system.lower()))
 

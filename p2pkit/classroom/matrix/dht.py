@@ -9,9 +9,8 @@ from typing import Any
 
 from p2pkit.attacks import Eclipse, Sybil, spoofing
 from p2pkit.attacks.poisoning import IndexPoisoner, Replayer, ValuePoisoner, tampered
-from p2pkit.classroom import amplification
-from p2pkit.classroom.attack_experiments import DEFENSES, contamination
-from p2pkit.classroom.experiments import SETTLE_S
+from p2pkit.classroom.experiments import SETTLE_S, amplification
+from p2pkit.classroom.experiments.attack_experiments import DEFENSES, contamination
 from p2pkit.classroom.matrix.model import Attack, Outcome, require_no_crash, sent_kb
 from p2pkit.cluster import Cluster
 from p2pkit.core import Address, Contact

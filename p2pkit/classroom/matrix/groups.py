@@ -1,30 +1,26 @@
-"""Attacks on groups that spread news: SWIM, gossipsub, live streams and updates."""
+"""Attacks on membership and dissemination: SWIM and Gossipsub."""
 
 from __future__ import annotations
 
 import hmac
-from statistics import fmean
 from typing import Any
 
-from p2pkit.attacks.relaying import BlackHole, StreamPolluter
-from p2pkit.classroom.delivery.patches import replay
+from p2pkit.attacks.relaying import BlackHole
+from p2pkit.classroom.experiments.swim_experiments import Group
 from p2pkit.classroom.matrix.model import (
     Arena,
     Attack,
     Outcome,
+    join_all,
     require_no_crash,
     sent_kb,
 )
-from p2pkit.classroom.swim_experiments import Group
 from p2pkit.core import Delivered, LengthPrefix, Message, RemoteProtocolError
 from p2pkit.core.driver import seeded
-from p2pkit.core.libraries import public_key
 from p2pkit.protocols import Gossipsub, Swim
 from p2pkit.protocols.pubsub.messages import Weights
-from p2pkit.protocols.streaming import Stream
 from p2pkit.protocols.swim.messages import Alive, Dead
 from p2pkit.protocols.swim.wire import MemberlistCodec
-from p2pkit.protocols.updates import Updates
 
 MEMBERS, TAG_BYTES = 16, 16
 
@@ -85,15 +81,6 @@ def false_reports(seed: int, attacked: bool, state: str, **settings: Any) -> Out
     return Outcome(harm, forged_bytes / 1e3, honest_kb)
 
 
-def _join(arena: Arena, nodes: list[Any], seed: int, contacts: int = 1) -> None:
-    """Let each node join through some of those before it."""
-    rng, addresses = seeded(seed, "contacts"), [one.ctx.me.address for one in nodes]
-    for number, node in enumerate(nodes):
-        node.bootstrap(rng.sample(addresses[:number], min(number, contacts)))
-        arena.sim.advance(0.1)
-    arena.sim.advance(3)
-
-
 def cold_boot(seed: int, attacked: bool, **settings: Any) -> Outcome:
     """Measure the deliveries that 20 nodes miss when 12 black holes graft them first.
 
@@ -107,7 +94,7 @@ def cold_boot(seed: int, attacked: bool, **settings: Any) -> Outcome:
     for one in holes:
         one.bootstrap([node.ctx.me.address for node in nodes])
     arena.sim.advance(1.5)
-    _join(arena, nodes, seed, contacts=6)
+    join_all(arena, nodes, seed, contacts=6)
     published = []
     for _ in range(40):
         published.append(rng.choice(nodes).publish("topic", bytes(100)))
@@ -117,50 +104,6 @@ def cold_boot(seed: int, attacked: bool, **settings: Any) -> Outcome:
     events = [one.event for one in arena.trace if one.node in honest]
     came = sum(isinstance(x, Delivered) and x.what in counted for x in events)
     return arena.outcome(1 - came / (len(counted) * len(nodes)))
-
-
-def stream_pollution(seed: int, attacked: bool, hashes: bool) -> Outcome:
-    """Measure the segments that 8 viewers do not play intact, among 3 polluters."""
-    arena, rng, played = Arena(seed), seeded(seed, "show"), list[bytes]()
-    source, *viewers = nodes = [arena.add(Stream) for _ in range(9)]
-    nodes += [arena.add(StreamPolluter, attacks=True) for _ in range(3 * attacked)]
-    for relay in (one.spreading for one in viewers):
-        relay.playback.on_segment = lambda one: played.append(b"".join(one.chunks))
-        if not hashes:
-            relay.buffer.is_right = lambda _: True
-    _join(arena, nodes, seed)
-    segments = [rng.randbytes(16_000) for _ in range(6)]
-    for segment in segments:
-        source.publish(segment)
-        arena.sim.advance(1)
-    arena.sim.advance(5)
-    intact = sum(one in segments for one in played)
-    return arena.outcome(1 - intact / (len(viewers) * len(segments)))
-
-
-def outvoting(seed: int, attacked: bool, signed: bool) -> Outcome:
-    """Measure the machines that install a false file, which 3 of 5 sharers offer."""
-    arena, secret = Arena(seed), seeded(seed, "publisher").randbytes(32)
-    key = public_key(secret).hex() if signed else ""
-    honest = [arena.add(Updates, key=key) for _ in range(8)]
-    sybils = [arena.add(Updates, attacks=True) for _ in range(3 * attacked)]
-    _join(arena, honest + sybils, seed)
-    for one in honest[:2] + sybils:
-        one.share("tool", b"evil" if one in sybils else b"good")
-    if signed:
-        honest[0].release(secret)
-    arena.sim.advance(3)
-    for one in honest[2:]:
-        arena.sim.run(one.refresh(), 60)
-        arena.sim.run(one.fetch("tool"), 60)
-    return arena.outcome(fmean(one.read("tool") != b"good" for one in honest[2:]))
-
-
-def rollback(seed: int, attacked: bool, versions: bool) -> Outcome:
-    """Measure the share of 10 machines that go back to a replayed release."""
-    count, crowd = replay(10, seed, versions=versions, replayed=attacked)
-    publisher, replayer, *others = (one / 1e3 for one in crowd.sent_bytes())
-    return Outcome(count / 10, replayer, publisher + sum(others))
 
 
 MAC = {"protocol": AuthenticatedSwim}
@@ -182,13 +125,4 @@ ATTACKS = [
             "peer scoring": SCORING,
             "all three": {**GOSSIP, **SCORING, "flood_publish": True}},
            ["gossip", "peer scoring", "all three"], [BlackHole]),
-    Attack("streaming", "content pollution", "share of segments not played intact",
-           stream_pollution, {"hashes": False}, {"signed hashes": {"hashes": True}},
-           ["signed hashes"], [StreamPolluter]),
-    Attack("updates", "Sybil vote", "share of machines with the false file", outvoting,
-           {"signed": False}, {"signed releases": {"signed": True}},
-           ["signed releases"]),
-    Attack("updates", "rollback", "share of machines with the old release", rollback,
-           {"versions": False}, {"version numbers": {"versions": True}},
-           ["version numbers"]),
 ]  # fmt: skip

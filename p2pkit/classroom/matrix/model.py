@@ -8,6 +8,7 @@ from typing import Any, Literal, NamedTuple
 
 from p2pkit.classroom.published import Row
 from p2pkit.core import Counters, Crashed, InvariantViolated, Record, Targets
+from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link, Plan
 from p2pkit.sim import SimNode, Simulation
 
@@ -157,3 +158,21 @@ def require_no_crash(trace: Iterable[Record]) -> None:
     for one in trace:
         if isinstance(one.event, Crashed):
             raise InvariantViolated(one.event.traceback)
+
+
+def join_all(arena: Arena, nodes: list[Any], seed: int, contacts: int = 1) -> None:
+    """Let each node join through some of those before it."""
+    rng, addresses = seeded(seed, "contacts"), [one.ctx.me.address for one in nodes]
+    for number, node in enumerate(nodes):
+        node.bootstrap(rng.sample(addresses[:number], min(number, contacts)))
+        arena.sim.advance(0.1)
+    arena.sim.advance(3)
+
+
+def attackers_share(arena: Arena) -> Outcome:
+    """Return an outcome whose harm is the attackers' share of all received bytes."""
+    taken, honest = (
+        sum(it.payload_bytes for one in side for it in one.counters.received.values())
+        for side in (arena.attackers, arena.honest)
+    )
+    return arena.outcome(taken / (taken + honest))

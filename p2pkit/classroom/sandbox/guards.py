@@ -20,8 +20,10 @@ from importlib.machinery import ModuleSpec
 from types import FrameType, FunctionType, ModuleType
 from typing import Any
 
+from p2pkit._aliases import with_moved
 from p2pkit.core import LabError
 from p2pkit.harness.subject import TURNS, Endless
+from p2pkit.protocols.registry import protocol_packages
 
 MODULE = "solution"
 """The module name under which the student's cells run."""
@@ -41,8 +43,14 @@ STANDARD = frozenset([
 LIBRARIES = frozenset({"msgspec", "networkx", "numpy", "typing_extensions"})
 LABS = "p2pkit.classroom.labs"
 
-OURS = (LABS, "p2pkit.core", "p2pkit.faults", "p2pkit.protocols")
-"""Packages of p2pkit that student code may import."""
+OURS = (
+    *with_moved([LABS, "p2pkit.core", "p2pkit.faults", "p2pkit.protocols"]),
+    *protocol_packages(),
+)
+"""Rooms of the kit that student code may import."""
+
+LAZY_IMPORTERS = ("p2pkit", "p2pkit._aliases", "p2pkit.protocols", "lazy_loader")
+"""Modules that import on behalf of a cell, when it asks for one of their names."""
 
 
 class Absent(ModuleType):
@@ -89,7 +97,7 @@ class AbsentFinder:
         while frame is not None and "importlib" in frame.f_code.co_filename:
             frame = frame.f_back
         importer = frame.f_globals.get("__name__") if frame is not None else ""
-        if importer not in (MODULE, "p2pkit", "lazy_loader"):
+        if importer not in (MODULE, *LAZY_IMPORTERS):
             return None
         return ModuleSpec(name, self, is_package=True)  # type: ignore[arg-type]
 

@@ -11,12 +11,14 @@ import sys
 import threading
 import warnings
 from collections.abc import Callable
+from pkgutil import resolve_name
 from typing import Any, cast
 
 import msgspec
 import zmq
 import zmq.utils.monitor
 
+from p2pkit.cluster.external import is_external
 from p2pkit.cluster.live import telemetry as snapshots
 from p2pkit.cluster.live.telemetry import Thrift, next_beat_s
 from p2pkit.cluster.packets.holding import HOLD_S, WiredPopulation
@@ -30,7 +32,6 @@ from p2pkit.cluster.processes.wire import (
     pack_records,
     pack_reply,
 )
-from p2pkit.cluster.servers import is_external
 from p2pkit.core import ClusterError, Crashed, Operation, Record
 from p2pkit.core.driver import patient_collector
 from p2pkit.faults import Plan
@@ -113,9 +114,7 @@ class Host:
         async with network:
             kind = WiredPopulation
             if is_external(protocol_class):
-                from p2pkit.cluster.servers.population import ServerPopulation
-
-                kind = ServerPopulation
+                kind = resolve_name(protocol_class._population)
             self._population = kind(network, protocol_class, config, plan)
             self._population.send_notes = self._send_notes
             self._send(pack_reply("done", call, os.getpid()))

@@ -26,6 +26,7 @@ import cloudpickle  # type: ignore[import-untyped]  # ships no types
 
 from p2pkit.cluster.processes import classes, modules
 from p2pkit.cluster.processes.modules import Modules, Source
+from p2pkit.protocols.registry import package_of
 
 unpack = pickle.loads
 
@@ -262,9 +263,9 @@ def _names_in(function: FunctionType) -> set[str]:
 
 def _protocol_package(name: str) -> list[str]:
     """Return the loaded modules of the built-in protocol that a module belongs to."""
-    if not name.startswith("p2pkit.protocols."):
+    if (package := package_of(name)) is None:
         return []
-    prefix = ".".join(name.split(".")[:3]) + "."
+    prefix = f"{package}."
     return [one for one in list(sys.modules) if f"{one}.".startswith(prefix)]
 
 

@@ -17,6 +17,7 @@ from p2pkit.cluster.nemesis import follow
 from p2pkit.core import LabError
 from p2pkit.core.driver import patient_collector, seeded
 from p2pkit.harness import judging
+from p2pkit.harness.checkers.eventual import violation
 from p2pkit.harness.fates import Book
 from p2pkit.harness.maelstrom.clients import IS_DOWN, IS_STARTING, Clients
 from p2pkit.harness.maelstrom.nemesis import ByHand, Outage, outages
@@ -27,7 +28,6 @@ from p2pkit.harness.maelstrom.report import Result
 from p2pkit.harness.maelstrom.workloads import TIMEOUT_S, WORKLOADS, Workload
 from p2pkit.harness.results import Case, Played
 from p2pkit.observe.calls import Call, Operations
-from p2pkit.observe.eventual import violation
 from p2pkit.observe.frames import Flight
 from p2pkit.observe.verdict import Verdict
 

@@ -11,9 +11,9 @@ from operator import itemgetter
 from typing import Any
 
 from p2pkit.core import Rng, brief
+from p2pkit.harness.checkers.eventual import canonical_json
 from p2pkit.harness.maelstrom import wire
 from p2pkit.harness.maelstrom.wire import Body, error
-from p2pkit.observe.eventual import canonical_json
 
 Service = Callable[[str, Body], Body]
 """Takes the sender and the body of a request, and returns the body of the reply."""

@@ -11,13 +11,13 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from p2pkit.core import Rng, topologies
+from p2pkit.harness.checkers import eventual
+from p2pkit.harness.checkers.eventual import violation
+from p2pkit.harness.checkers.logs import logs_are_consistent
+from p2pkit.harness.checkers.transactions import isolated
 from p2pkit.harness.maelstrom import registers, wire
 from p2pkit.harness.maelstrom.wire import Body
-from p2pkit.observe import eventual
 from p2pkit.observe.calls import Call
-from p2pkit.observe.eventual import violation
-from p2pkit.observe.logs import logs_are_consistent
-from p2pkit.observe.transactions import isolated
 from p2pkit.observe.verdict import Verdict
 
 if TYPE_CHECKING:

@@ -26,9 +26,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from p2pkit.core import CaptureError
-from p2pkit.core.tables import packer_of
 from p2pkit.observe.capture.pcapng import RING_BLOCK
 from p2pkit.observe.capture.ring import BLOCK_HEAD, BLOCK_HEAD_AT, PACKET_HEAD
+from p2pkit.observe.inputs.tables import packer_of
 
 Bytes = NDArray[np.uint8]
 Ints = NDArray[np.int64]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pkit.classroom import broadcast_experiments as experiments
+from p2pkit.classroom.experiments import broadcast_experiments as experiments
 
 
 @pytest.mark.parametrize("way", experiments.WAYS)

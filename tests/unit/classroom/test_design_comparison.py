@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pkit.classroom.design_comparison import PROTOCOLS, compare, workload
+from p2pkit.classroom.experiments.design_comparison import PROTOCOLS, compare, workload
 from p2pkit.core import LocalProtocolError
 
 

@@ -1,6 +1,6 @@
 import pytest
 
-from p2pkit.classroom.dht_comparison import one_run, same_work
+from p2pkit.classroom.experiments.dht_comparison import one_run, same_work
 from p2pkit.protocols import Chord, Kademlia
 
 SMALL = {"nodes": 12, "lookups": 4, "upkeep_s": 60}

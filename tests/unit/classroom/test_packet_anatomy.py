@@ -9,9 +9,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pkit.classroom.bencode_tokens import bencode_tokens
-from p2pkit.classroom.packet_anatomy import anatomy, first_with, layer_bytes
-from p2pkit.classroom.wireshark_view import STORED, view_by_tshark, wireshark_view
+from p2pkit.classroom.lectures.bencode_tokens import bencode_tokens
+from p2pkit.classroom.lectures.packet_anatomy import anatomy, first_with, layer_bytes
+from p2pkit.classroom.lectures.wireshark_view import (
+    STORED,
+    view_by_tshark,
+    wireshark_view,
+)
 from p2pkit.core import LabError
 from p2pkit.core.libraries import bencode
 from p2pkit.observe.capture import Packets

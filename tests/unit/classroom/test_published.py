@@ -2,8 +2,7 @@
 
 import pytest
 
-from p2pkit.classroom.published import Gate, experiment, rounding, row, table
-from p2pkit.classroom.tables import gossip
+from p2pkit.classroom.published import Gate, experiment, gossip, rounding, row, table
 from p2pkit.core import LabError
 
 TENTH = Gate(0.1, 0.1)

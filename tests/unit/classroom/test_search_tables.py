@@ -6,9 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from p2pkit.classroom.published import EXPERIMENTS, Row, experiment
-from p2pkit.classroom.search_experiments import expected_coverage
-from p2pkit.classroom.tables import search
+from p2pkit.classroom.experiments.search_experiments import expected_coverage
+from p2pkit.classroom.published import EXPERIMENTS, Row, experiment, search
 from p2pkit.core import LabError
 
 
@@ -17,7 +16,7 @@ def of(rows: Iterator[Row], quantity: str) -> list[Row]:
 
 
 def test_the_command_line_knows_the_experiment() -> None:
-    assert EXPERIMENTS["search"] == "p2pkit.classroom.tables.search"
+    assert EXPERIMENTS["search"] == "p2pkit.classroom.published.search"
     assert experiment("search") is search.rows
 
 

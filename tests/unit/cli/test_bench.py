@@ -6,8 +6,8 @@ import sys
 import pytest
 
 from p2pkit.classroom import matrix
+from p2pkit.classroom.cli.bench import run_bench
 from p2pkit.classroom.matrix.model import Attack, Outcome
-from p2pkit.cli.bench import run_bench
 
 SMALL = ["--sites", "60", "--runs", "3", "--k", "2"]
 

@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from p2pkit.cli.boinc import read_jobs
 from p2pkit.core import LocalProtocolError
+from p2pkit.systems.boinc.cli import read_jobs
 
 JOBS = "def greet(name):\n    return 'olé ' + name\n\ndef inputs():\n    yield 'Ann'\n"
 

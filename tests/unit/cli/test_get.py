@@ -19,8 +19,12 @@ import pytest
 from msgspec.structs import replace
 
 from p2pkit.core.libraries import bencode
-from p2pkit.protocols.bittorrent.pieces import numbers
-from p2pkit.services.torrents import describe_path, open_store, verified
+from p2pkit.systems.bittorrent.protocol.pieces import numbers
+from p2pkit.systems.bittorrent.service.torrents import (
+    describe_path,
+    open_store,
+    verified,
+)
 from tests.unit.cli.conftest import COMMAND
 
 CONTENT = random.Random(7).randbytes(30_000_000)

@@ -8,7 +8,7 @@ from urllib.parse import parse_qsl
 import pytest
 
 from p2pkit.core.libraries import bdecode, bencode
-from p2pkit.protocols.bittorrent.pieces import describe_bytes
+from p2pkit.systems.bittorrent.protocol.pieces import describe_bytes
 
 CONTENT = b"lecture" * 5_000
 INFO = bdecode(describe_bytes("notes", CONTENT).info)

@@ -5,7 +5,7 @@ import json
 import pytest
 from nbformat import v4
 
-from p2pkit.cli.lab import TOUR, root_of, tour_in
+from p2pkit.classroom.cli.lab import TOUR, root_of, tour_in
 
 FIRST = "lectures/1_introduction/01_start_here.ipynb"
 CHORD = "lectures/2_distributed_hash_tables/02_chord.ipynb"

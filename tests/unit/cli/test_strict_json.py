@@ -2,9 +2,9 @@
 
 from math import inf, nan
 
-from p2pkit.cli.boinc import _shown
 from p2pkit.cli.node import to_json
-from p2pkit.protocols.boinc import values
+from p2pkit.systems.boinc.cli import _shown
+from p2pkit.systems.boinc.protocol import values
 
 
 def test_numbers_that_are_not_finite_become_strings():

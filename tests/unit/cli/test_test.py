@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pkit.cli.trials import run_trials
+from p2pkit.harness.cli.trials import run_trials
 from p2pkit.harness.evidence import read
 
 FILE = """

@@ -1,11 +1,11 @@
 """A ``*probability`` setting is the same setting under its alias ``*odds``."""
 
 import pytest
+from p2pkit.protocols.boinc import BoincConfig
 
 from p2pkit import Cluster
 from p2pkit.core import LocalProtocolError
 from p2pkit.protocols import NaiveGossip
-from p2pkit.protocols.boinc import BoincConfig
 from p2pkit.protocols.gnutella import Flood
 
 ALIASES = [

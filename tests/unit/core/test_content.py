@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pkit.core import content
-from p2pkit.core.content import POWERS, draw, place, replicate, zipf
+from p2pkit.sim import content
+from p2pkit.sim.content import POWERS, draw, place, replicate, zipf
 
 STRATEGIES = st.sampled_from(sorted(POWERS))
 

@@ -7,7 +7,7 @@ import pytest
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.faults import Always, Churn, HeavyTail, Memoryless
-from p2pkit.faults.churn import read_trace
+from p2pkit.observe.inputs.readers import read_trace
 
 
 def test_each_node_goes_and_comes_in_turn_and_all_are_in_order_of_time():

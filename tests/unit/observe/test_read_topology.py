@@ -11,10 +11,10 @@ import pandas as pd
 import pytest
 
 from p2pkit.core import P2PError
-from p2pkit.core.tables import MAX_ROWS
-from p2pkit.core.topologies import read_links
 from p2pkit.observe import read_topology
 from p2pkit.observe.inputs import MAX_FILE_BYTES
+from p2pkit.observe.inputs.readers import read_links
+from p2pkit.observe.inputs.tables import MAX_ROWS
 
 CLEAN = [("ann", "bob"), ("bob", "cid")]
 RECORDS = [{"source": a, "target": b} for a, b in CLEAN]

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from p2pkit.classroom import listing
-from p2pkit.cli.trials import run_trials
 from p2pkit.core import LocalProtocolError
+from p2pkit.harness.cli.trials import run_trials
 from p2pkit.observe.capture.stretches import Stretches
 from p2pkit.observe.capture.wires import wire_of
 from p2pkit.protocols import PROTOCOLS, Kademlia, describe, named, registry

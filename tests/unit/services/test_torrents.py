@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from p2pkit.core import LocalProtocolError, TransportError
-from p2pkit.protocols.bittorrent import File, Metainfo
-from p2pkit.protocols.bittorrent.pieces import describe_bytes
-from p2pkit.services.torrents import (
+from p2pkit.systems.bittorrent.protocol import File, Metainfo
+from p2pkit.systems.bittorrent.protocol.pieces import describe_bytes
+from p2pkit.systems.bittorrent.service.torrents import (
     FileStore,
     describe_path,
     files_in,

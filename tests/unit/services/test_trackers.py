@@ -6,10 +6,10 @@ import pytest
 
 from p2pkit.net import Network
 from p2pkit.protocols import BitTorrent
-from p2pkit.protocols.bittorrent import Magnet
-from p2pkit.protocols.bittorrent.tracker import TrackerReply
-from p2pkit.services.trackers import AGAIN_S, Announcer
-from p2pkit.services.web_client import Unusable, parts
+from p2pkit.systems.bittorrent.protocol import Magnet
+from p2pkit.systems.bittorrent.protocol.tracker import TrackerReply
+from p2pkit.systems.bittorrent.service.trackers import AGAIN_S, Announcer
+from p2pkit.systems.bittorrent.service.web_client import Unusable, parts
 
 
 @pytest.mark.parametrize(
@@ -41,7 +41,9 @@ def test_a_url_beyond_loopback_names_the_option():
 @pytest.mark.parametrize("turns", range(8))
 def test_completed_is_sent_once_however_soon_the_peer_stops(turns, monkeypatch):
     events, progress = [], {"downloaded": 1}
-    monkeypatch.setattr("p2pkit.services.trackers._progress", lambda _: progress)
+    monkeypatch.setattr(
+        "p2pkit.systems.bittorrent.service.trackers._progress", lambda _: progress
+    )
 
     async def download_and_stop():
         async with Network(seed=7) as network:

@@ -3,7 +3,7 @@ import pytest
 
 from p2pkit.core import Counters, LocalProtocolError, Record
 from p2pkit.observe import NodeSnapshot
-from p2pkit.protocols.bittorrent import PieceVerified
+from p2pkit.systems.bittorrent.protocol import PieceVerified
 from p2pkit.view import figures
 
 matplotlib = pytest.importorskip("matplotlib")

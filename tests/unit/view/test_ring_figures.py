@@ -3,7 +3,7 @@ import math
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.classroom.model_check import explore
+from p2pkit.classroom.experiments.model_check import explore
 from p2pkit.core import Finished, Id
 from p2pkit.protocols import Chord
 from p2pkit.protocols.chord.naive import NaiveChord

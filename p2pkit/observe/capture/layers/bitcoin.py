@@ -12,8 +12,8 @@ from __future__ import annotations
 from scapy.fields import LenField, StrFixedLenField, XIntField
 
 from p2pkit.observe.capture.layers.kit import StreamLayer
-from p2pkit.protocols.bitcoin.encoding import sha256d
-from p2pkit.protocols.bitcoin.wire import FRAME, MAGIC
+from p2pkit.systems.bitcoin.protocol.encoding import sha256d
+from p2pkit.systems.bitcoin.protocol.wire import FRAME, MAGIC
 
 
 class Bitcoin(StreamLayer):

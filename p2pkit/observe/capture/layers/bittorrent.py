@@ -25,7 +25,7 @@ from scapy.fields import (
 from scapy.packet import Packet, bind_layers
 
 from p2pkit.observe.capture.layers.kit import StreamLayer
-from p2pkit.protocols.bittorrent.messages import (
+from p2pkit.systems.bittorrent.protocol.messages import (
     HANDSHAKE_BYTES,
     MAX_MESSAGE_BYTES,
     NUMBERS,

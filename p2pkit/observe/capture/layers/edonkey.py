@@ -12,7 +12,7 @@ from __future__ import annotations
 from scapy.fields import ByteEnumField, LenField, XByteField
 
 from p2pkit.observe.capture.layers.kit import StreamLayer
-from p2pkit.protocols.edonkey.wire import EDONKEY, HEADER, KINDS
+from p2pkit.systems.edonkey.protocol.wire import EDONKEY, HEADER, KINDS
 
 OPCODES = {opcode: kind.__name__ for opcode, kind in KINDS.items()}
 OPCODES[1] = "Hello or Login"

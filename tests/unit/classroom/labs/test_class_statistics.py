@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pkit.classroom import class_statistics as statistics
+from p2pkit.classroom.grading import class_statistics as statistics
 from p2pkit.classroom.grading.results import CaseResult, CheckResult, Result
 from p2pkit.classroom.grading.spreadsheets import grades_json
 from p2pkit.classroom.lab_files.similarity import similar

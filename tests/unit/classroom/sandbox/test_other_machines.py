@@ -88,7 +88,7 @@ def test_the_walls_can_be_asked_about_where_there_are_no_limits() -> None:
     code = (
         "import sys; sys.modules['resource'] = None\n"
         "import platform; platform.system = lambda: 'Windows'\n"
-        "from p2pkit.classroom import class_statistics\n"
+        "from p2pkit.classroom.grading import class_statistics\n"
         "from p2pkit.classroom.sandbox.walls import why_not; print(why_not())"
     )
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from p2pkit.classroom import sample_captures
+from p2pkit.classroom.lectures import sample_captures
 from p2pkit.core import CaptureError
 from p2pkit.observe.capture import Packets
 from p2pkit.observe.capture import packets as samples

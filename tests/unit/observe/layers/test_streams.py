@@ -11,13 +11,13 @@ import pytest
 
 from p2pkit.core import LengthPrefix
 from p2pkit.protocols import BitTorrent, CentralIndex, Gnutella, HyParView, Swim
-from p2pkit.protocols.bittorrent import messages as bittorrent
 from p2pkit.protocols.central_index import messages as napster
 from p2pkit.protocols.gnutella import messages as gnutella
 from p2pkit.protocols.gnutella.query_tables import RouteReset, patches
 from p2pkit.protocols.gnutella.wire import Greeting
 from p2pkit.protocols.hyparview import messages as hyparview
 from p2pkit.protocols.swim import messages as swim
+from p2pkit.systems.bittorrent.protocol import messages as bittorrent
 
 pytest.importorskip("scapy", reason="scapy is not installed: pip install scapy")
 

@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from p2pkit.classroom.chain import Regtest
-from p2pkit.protocols.bitcoin import (
+from p2pkit.systems.bitcoin.experiments import Regtest
+from p2pkit.systems.bitcoin.protocol import (
     COIN,
     Block,
     Header,
@@ -14,13 +14,13 @@ from p2pkit.protocols.bitcoin import (
     Transaction,
     work,
 )
-from p2pkit.protocols.bitcoin import messages as m
-from p2pkit.protocols.bitcoin.block import COMMITMENT, merkle_root
-from p2pkit.protocols.bitcoin.encoding import NO_HASH, sha256d, uint
-from p2pkit.protocols.bitcoin.rules import MAX_MONEY, height_push
-from p2pkit.protocols.bitcoin.script import ANYONE
-from p2pkit.protocols.bitcoin.transaction import NOWHERE
-from p2pkit.protocols.bitcoin.wallet import Wallet
+from p2pkit.systems.bitcoin.protocol import messages as m
+from p2pkit.systems.bitcoin.protocol.block import COMMITMENT, merkle_root
+from p2pkit.systems.bitcoin.protocol.encoding import NO_HASH, sha256d, uint
+from p2pkit.systems.bitcoin.protocol.rules import MAX_MONEY, height_push
+from p2pkit.systems.bitcoin.protocol.script import ANYONE
+from p2pkit.systems.bitcoin.protocol.transaction import NOWHERE
+from p2pkit.systems.bitcoin.protocol.wallet import Wallet
 from tests.sizes import large
 
 MADE_UP = (b"?" * 32, 0)

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.core.libraries import siphash
-from p2pkit.protocols.bitcoin import (
+from p2pkit.systems.bitcoin.protocol import (
     COIN,
     Bitcoin,
     Output,
@@ -18,12 +18,12 @@ from p2pkit.protocols.bitcoin import (
     script,
     work,
 )
-from p2pkit.protocols.bitcoin import messages as m
-from p2pkit.protocols.bitcoin.block import genesis
-from p2pkit.protocols.bitcoin.encoding import Reader, sha256d, to_hex
-from p2pkit.protocols.bitcoin.rules import subsidy
-from p2pkit.protocols.bitcoin.wallet import Wallet, lock_of
-from p2pkit.protocols.bitcoin.wire import KINDS
+from p2pkit.systems.bitcoin.protocol import messages as m
+from p2pkit.systems.bitcoin.protocol.block import genesis
+from p2pkit.systems.bitcoin.protocol.encoding import Reader, sha256d, to_hex
+from p2pkit.systems.bitcoin.protocol.rules import subsidy
+from p2pkit.systems.bitcoin.protocol.wallet import Wallet, lock_of
+from p2pkit.systems.bitcoin.protocol.wire import KINDS
 
 # BIP 143, "Native P2WPKH": its first input is signed the old way, its second the new.
 SIGNED = bytes.fromhex(

@@ -9,7 +9,7 @@ import pytest
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.core.libraries import bdecode, bencode
-from p2pkit.protocols.bittorrent import File, Magnet, Metainfo
+from p2pkit.systems.bittorrent.protocol import File, Magnet, Metainfo
 
 HELLO = (
     b"d6:lengthi5e4:name5:hello12:piece lengthi16384e6:pieces20:"

@@ -7,10 +7,15 @@ import pytest
 from p2pkit.core import Address, LocalProtocolError, RemoteProtocolError
 from p2pkit.core.libraries import bdecode, bencode
 from p2pkit.protocols import BitTorrent
-from p2pkit.protocols.bittorrent import Magnet, MemoryStore, Metainfo, PieceRefused
-from p2pkit.protocols.bittorrent import messages as m
-from p2pkit.protocols.bittorrent.extensions import peers_message
-from p2pkit.protocols.bittorrent.pieces import BLOCK_BYTES
+from p2pkit.systems.bittorrent.protocol import (
+    Magnet,
+    MemoryStore,
+    Metainfo,
+    PieceRefused,
+)
+from p2pkit.systems.bittorrent.protocol import messages as m
+from p2pkit.systems.bittorrent.protocol.extensions import peers_message
+from p2pkit.systems.bittorrent.protocol.pieces import BLOCK_BYTES
 from tests.one_swarm_peer import (
     CONTENT,
     META,

@@ -6,10 +6,10 @@ import random
 from collections import Counter
 from functools import partial
 
-from p2pkit.protocols.bittorrent.choking import Choker
-from p2pkit.protocols.bittorrent.neighbor import Neighbor
-from p2pkit.protocols.bittorrent.picking import Picker
-from p2pkit.protocols.bittorrent.pieces import blocks
+from p2pkit.systems.bittorrent.protocol.choking import Choker
+from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
+from p2pkit.systems.bittorrent.protocol.picking import Picker
+from p2pkit.systems.bittorrent.protocol.pieces import blocks
 from tests.one_swarm_peer import META
 
 

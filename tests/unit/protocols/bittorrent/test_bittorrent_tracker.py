@@ -9,10 +9,10 @@ import pytest
 
 from p2pkit.core import Address, FrameTooLarge, RemoteProtocolError
 from p2pkit.core.libraries import bdecode, bencode
-from p2pkit.protocols.bittorrent import Tracker
-from p2pkit.protocols.bittorrent import udp_tracker as udp
-from p2pkit.protocols.bittorrent.extensions import unpacked
-from p2pkit.protocols.bittorrent.tracker import (
+from p2pkit.systems.bittorrent.protocol import Tracker
+from p2pkit.systems.bittorrent.protocol import udp_tracker as udp
+from p2pkit.systems.bittorrent.protocol.extensions import unpacked
+from p2pkit.systems.bittorrent.protocol.tracker import (
     Answer,
     Ask,
     HttpFraming,

@@ -7,8 +7,8 @@ import random
 import pytest
 
 from p2pkit.core import RemoteProtocolError
-from p2pkit.protocols.bittorrent import messages as m
-from p2pkit.protocols.bittorrent.encryption import PeerStream
+from p2pkit.systems.bittorrent.protocol import messages as m
+from p2pkit.systems.bittorrent.protocol.encryption import PeerStream
 from tests.one_swarm_peer import META, THEIR_ID
 
 CODEC = m.PeerCodec()

@@ -12,10 +12,15 @@ from msgspec.structs import replace
 from p2pkit.core import LocalProtocolError
 from p2pkit.core.libraries import bdecode, bencode
 from p2pkit.protocols import BitTorrent
-from p2pkit.protocols.bittorrent import Magnet, MemoryStore, Metainfo
-from p2pkit.protocols.bittorrent import messages as m
-from p2pkit.protocols.bittorrent.hash_trees import Tree, grown, height_over, split
-from p2pkit.protocols.bittorrent.pieces import describe_bytes
+from p2pkit.systems.bittorrent.protocol import Magnet, MemoryStore, Metainfo
+from p2pkit.systems.bittorrent.protocol import messages as m
+from p2pkit.systems.bittorrent.protocol.hash_trees import (
+    Tree,
+    grown,
+    height_over,
+    split,
+)
+from p2pkit.systems.bittorrent.protocol.pieces import describe_bytes
 from tests.one_swarm_peer import OTHER, THEIR_ID, Streams
 
 CONTENT = random.Random(7).randbytes(600 * 16_384 - 5)

@@ -2,10 +2,10 @@
 
 from p2pkit.core.libraries import bencode
 from p2pkit.protocols import BitTorrent
-from p2pkit.protocols.bittorrent import File, MemoryStore
-from p2pkit.protocols.bittorrent import messages as m
-from p2pkit.protocols.bittorrent.metainfo import aligned
-from p2pkit.protocols.bittorrent.pieces import Content, describe_store
+from p2pkit.systems.bittorrent.protocol import File, MemoryStore
+from p2pkit.systems.bittorrent.protocol import messages as m
+from p2pkit.systems.bittorrent.protocol.metainfo import aligned
+from p2pkit.systems.bittorrent.protocol.pieces import Content, describe_store
 from tests.one_swarm_peer import META, OTHER, Streams, greet, seeder
 
 

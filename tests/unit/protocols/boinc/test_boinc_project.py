@@ -14,11 +14,11 @@ from hypothesis import strategies as st
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.harness import OneNode
-from p2pkit.protocols.boinc import Boinc, BoincConfig, Credited, Refused, values
-from p2pkit.protocols.boinc.signing import SigningKey
-from p2pkit.protocols.boinc.wire import checksum, element, every, text, upload_of
 from p2pkit.protocols.http import Request, Response
-from p2pkit.services.boinc import ProjectFile
+from p2pkit.systems.boinc.protocol import Boinc, BoincConfig, Credited, Refused, values
+from p2pkit.systems.boinc.protocol.signing import SigningKey
+from p2pkit.systems.boinc.protocol.wire import checksum, element, every, text, upload_of
+from p2pkit.systems.boinc.service import ProjectFile
 
 PEER = "127.0.0.9", 50_000
 

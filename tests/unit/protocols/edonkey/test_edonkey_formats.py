@@ -3,11 +3,11 @@
 import pytest
 
 from p2pkit.core import FrameTooLarge, LocalProtocolError, RemoteProtocolError
-from p2pkit.protocols.edonkey import Ed2kLink, Edonkey, link_of, wire
-from p2pkit.protocols.edonkey import messages as m
-from p2pkit.protocols.edonkey.server import matches
-from p2pkit.protocols.edonkey.uploads import credit
 from p2pkit.protocols.keywords import words
+from p2pkit.systems.edonkey.protocol import Ed2kLink, Edonkey, link_of, wire
+from p2pkit.systems.edonkey.protocol import messages as m
+from p2pkit.systems.edonkey.protocol.server import matches
+from p2pkit.systems.edonkey.protocol.uploads import credit
 from tests import capture_files
 from tests.edonkey import samples
 from tests.wireshark import complaints, fields, needs_tshark

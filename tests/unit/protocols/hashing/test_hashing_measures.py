@@ -4,7 +4,7 @@ from math import sqrt
 
 import pytest
 
-from p2pkit.classroom.hashing_experiments import (
+from p2pkit.classroom.experiments.hashing_experiments import (
     WAYS,
     evenness,
     moved,

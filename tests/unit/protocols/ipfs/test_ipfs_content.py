@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from p2pkit.core import LocalProtocolError, RemoteProtocolError
-from p2pkit.protocols.ipfs import (
+from p2pkit.systems.ipfs.protocol import (
     Blocks,
     Cid,
     ContentError,
@@ -21,12 +21,12 @@ from p2pkit.protocols.ipfs import (
     extract,
     import_car,
 )
-from p2pkit.protocols.ipfs.bitswap import Bitswap, Want
-from p2pkit.protocols.ipfs.chunkers import GEAR, gear_hashes
-from p2pkit.protocols.ipfs.cid import DAG_PB, SHA2_256
-from p2pkit.protocols.ipfs.exporter import read, resolve
-from p2pkit.protocols.ipfs.unixfs import DagNode, Kind, Link
-from p2pkit.protocols.libp2p.identity import Multiaddress
+from p2pkit.systems.ipfs.protocol.bitswap import Bitswap, Want
+from p2pkit.systems.ipfs.protocol.chunkers import GEAR, gear_hashes
+from p2pkit.systems.ipfs.protocol.cid import DAG_PB, SHA2_256
+from p2pkit.systems.ipfs.protocol.exporter import read, resolve
+from p2pkit.systems.ipfs.protocol.libp2p.identity import Multiaddress
+from p2pkit.systems.ipfs.protocol.unixfs import DagNode, Kind, Link
 from tests.dags import put
 from tests.sizes import large
 

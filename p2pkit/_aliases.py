@@ -1,0 +1,265 @@
+"""Old import paths, and the import hook that keeps them working.
+
+An old path yields the same module object as the new one, so classes keep their
+identity, and class paths in stored data still resolve. ``hatch_build.py`` turns these
+tables into stub files for type checkers.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterable
+from importlib import import_module
+from importlib.machinery import ModuleSpec
+from importlib.util import find_spec
+from types import CodeType, ModuleType
+from typing import Any
+
+
+def _qualified(table: dict[str, str]) -> dict[str, str]:
+    return {f"p2pkit.{old}": new and f"p2pkit.{new}" for old, new in table.items()}
+
+
+MODULES = _qualified({
+    "attacks.selfish": "systems.bitcoin.attacks",
+    "attacks.swarm": "systems.bittorrent.attacks",
+    "classroom.amplification": "classroom.experiments.amplification",
+    "classroom.attack_experiments": "classroom.experiments.attack_experiments",
+    "classroom.bencode_tokens": "classroom.lectures.bencode_tokens",
+    "classroom.boinc": "systems.boinc.experiments",
+    "classroom.broadcast_experiments": "classroom.experiments.broadcast_experiments",
+    "classroom.chain": "systems.bitcoin.experiments",
+    "classroom.chord_experiments": "classroom.experiments.chord_experiments",
+    "classroom.class_statistics": "classroom.grading.class_statistics",
+    "classroom.course": "classroom.lectures.course",
+    "classroom.crawler": "classroom.experiments.crawler",
+    "classroom.delivery": "",
+    "classroom.delivery.crowd": "classroom.experiments.crowd",
+    "classroom.delivery.live": "systems.streaming.experiments",
+    "classroom.delivery.on_demand": "systems.bittorrent.on_demand",
+    "classroom.delivery.patches": "systems.updates.experiments",
+    "classroom.design_comparison": "classroom.experiments.design_comparison",
+    "classroom.dht_comparison": "classroom.experiments.dht_comparison",
+    "classroom.discovery": "classroom.experiments.discovery",
+    "classroom.epidemics": "classroom.experiments.epidemics",
+    "classroom.gossip_tables": "classroom.published.gossip",
+    "classroom.hashing_experiments": "classroom.experiments.hashing_experiments",
+    "classroom.matrix.sharing": "systems.bittorrent.attack_matrix",
+    "classroom.matrix.spying": "systems.privacy.attack_matrix",
+    "classroom.matrix.work": "systems.bitcoin.attack_matrix",
+    "classroom.model_check": "classroom.experiments.model_check",
+    "classroom.packet_anatomy": "classroom.lectures.packet_anatomy",
+    "classroom.privacy": "systems.privacy.experiments",
+    "classroom.routers": "classroom.experiments.routers",
+    "classroom.sample_captures": "classroom.lectures.sample_captures",
+    "classroom.search_designs": "classroom.experiments.search_designs",
+    "classroom.search_experiments": "classroom.experiments.search_experiments",
+    "classroom.search_overlay": "classroom.experiments.search_overlay",
+    "classroom.search_tables": "classroom.published.search",
+    "classroom.storage": "systems.storage.experiments",
+    "classroom.swarm": "systems.bittorrent.experiments",
+    "classroom.swim_experiments": "classroom.experiments.swim_experiments",
+    "classroom.swim_trials": "classroom.experiments.swim_experiments",
+    "classroom.tables": "",
+    "classroom.tables.attacks": "classroom.published.attacks",
+    "classroom.tables.broadcast": "classroom.published.broadcast",
+    "classroom.tables.gossip": "classroom.published.gossip",
+    "classroom.tables.privacy": "systems.privacy.published",
+    "classroom.tables.search": "classroom.published.search",
+    "classroom.tables.swim": "classroom.published.swim",
+    "classroom.tables.vivaldi": "classroom.published.vivaldi",
+    "classroom.testbed": "classroom.lectures.testbed",
+    "classroom.torrent_client": "systems.bittorrent.torrent_client",
+    "classroom.wire_costs": "classroom.experiments.wire_costs",
+    "classroom.wireshark_view": "classroom.lectures.wireshark_view",
+    "cli.bench": "classroom.cli.bench",
+    "cli.bitcoin": "systems.bitcoin.cli",
+    "cli.boinc": "systems.boinc.cli",
+    "cli.course": "classroom.cli.course",
+    "cli.edonkey": "systems.edonkey.cli",
+    "cli.grade": "classroom.cli.grade",
+    "cli.ipfs": "systems.ipfs.cli",
+    "cli.lab": "classroom.cli.lab",
+    "cli.labs": "classroom.cli.labs",
+    "cli.maelstrom": "harness.cli.maelstrom",
+    "cli.storage": "systems.storage.cli",
+    "cli.stream": "systems.streaming.cli",
+    "cli.torrent": "systems.bittorrent.cli",
+    "cli.trials": "harness.cli.trials",
+    "cli.updates": "systems.updates.cli",
+    "cluster.servers": "",
+    "cluster.servers.interface": "harness.servers.interface",
+    "cluster.servers.machine": "harness.servers.machine",
+    "cluster.servers.population": "harness.servers.population",
+    "cluster.servers.server": "harness.servers.server",
+    "core.content": "sim.content",
+    "core.edge_json": "observe.inputs.edge_json",
+    "core.edge_tables": "observe.inputs.edge_tables",
+    "core.tables": "observe.inputs.tables",
+    "faults.traces": "observe.inputs.churn_traces",
+    "harness.edonkey": "systems.edonkey.trial",
+    "harness.privacy": "systems.privacy.trial",
+    "harness.stores": "systems.storage.trial",
+    "observe.capture.wires.bitcoin": "systems.bitcoin.wire",
+    "observe.capture.wires.bittorrent": "systems.bittorrent.wire",
+    "observe.capture.wires.boinc": "systems.boinc.wire",
+    "observe.capture.wires.edonkey": "systems.edonkey.wire",
+    "observe.capture.wires.libp2p": "systems.ipfs.wire",
+    "observe.eventual": "harness.checkers.eventual",
+    "observe.fragments": "systems.storage.fragments",
+    "observe.logs": "harness.checkers.logs",
+    "observe.transactions": "harness.checkers.transactions",
+    "protocols.bitcoin": "systems.bitcoin.protocol",
+    "protocols.bittorrent": "systems.bittorrent.protocol",
+    "protocols.boinc": "systems.boinc.protocol",
+    "protocols.crdt": "systems.storage.crdt",
+    "protocols.dynamo": "systems.storage.dynamo",
+    "protocols.edonkey": "systems.edonkey.protocol",
+    "protocols.ipfs": "systems.ipfs.protocol",
+    "protocols.libp2p": "systems.ipfs.protocol.libp2p",
+    "protocols.privacy": "systems.privacy.protocol",
+    "protocols.storage": "systems.storage.protocol",
+    "protocols.streaming": "systems.streaming.protocol",
+    "protocols.updates": "systems.updates.protocol",
+    "services": "",
+    "services.backup": "cluster.backup",
+    "services.boinc": "systems.boinc.service",
+    "services.edonkey": "systems.edonkey.service",
+    "services.ipfs": "systems.ipfs.service",
+    "services.ipfs_gateway": "systems.ipfs.gateway",
+    "services.stream": "systems.streaming.service",
+    "services.torrents": "systems.bittorrent.service.torrents",
+    "services.trackers": "systems.bittorrent.service.trackers",
+    "services.updates": "systems.updates.service",
+    "services.video": "systems.bittorrent.service.video",
+    "services.web": "systems.web",
+    "services.web_client": "systems.bittorrent.service.web_client",
+    "services.web_seeds": "systems.bittorrent.service.web_seeds",
+    "view.systems": "",
+    "view.systems.boinc": "systems.boinc.pictures",
+    "view.systems.chain": "systems.bitcoin.pictures",
+    "view.systems.delivery": "systems.streaming.pictures",
+    "view.systems.ipfs": "systems.ipfs.pictures",
+    "view.systems.routers": "view.nat_matrix",
+    "view.systems.storage": "systems.storage.pictures",
+    "volunteers": "systems.boinc.volunteers",
+})  # fmt: skip
+"""The new path of each moved module or package; empty if its contents were split up."""
+
+NAMES = _qualified({
+    "attacks.FalseSeeder": "systems.bittorrent.attacks",
+    "attacks.Polluter": "systems.bittorrent.attacks",
+    "attacks.RequestFlooder": "systems.bittorrent.attacks",
+    "attacks.StreamPolluter": "systems.streaming.attacks",
+    "attacks.relaying.PollutingRelay": "systems.streaming.attacks",
+    "attacks.relaying.StreamPolluter": "systems.streaming.attacks",
+    "classroom.TorrentClient": "systems.bittorrent.torrent_client",
+    "classroom.delivery.Rollout": "systems.updates.experiments",
+    "classroom.delivery.Show": "systems.streaming.experiments",
+    "classroom.delivery.near_bound": "systems.streaming.experiments",
+    "classroom.delivery.piece_times": "systems.bittorrent.on_demand",
+    "classroom.delivery.rate_bound": "systems.streaming.experiments",
+    "classroom.delivery.rollback": "systems.updates.experiments",
+    "classroom.delivery.rollout": "systems.updates.experiments",
+    "classroom.delivery.show": "systems.streaming.experiments",
+    "cluster.Server": "harness",
+    "core.topologies.read_links": "observe.inputs",
+    "faults.churn.read_trace": "observe.inputs",
+    "harness.zoo.Sharer": "systems.bittorrent.trial",
+    "protocols.Diffusion": "systems.privacy.protocol",
+    "systems.streaming.pictures.patched": "systems.updates.pictures",
+    "view.figures.pieces": "systems.bittorrent.pictures",
+})  # fmt: skip
+"""The module that now defines each name that moved without its module."""
+
+
+def resolve(path: str) -> str:
+    """Return the current path of a module, given its current or an old one.
+
+    Examples
+    --------
+    >>> resolve("p2pkit.protocols.dynamo.quorum"), resolve("p2pkit.core")
+    ('p2pkit.systems.storage.dynamo.quorum', 'p2pkit.core')
+    """
+    prefix = path
+    while prefix and not MODULES.get(prefix):
+        prefix = prefix.rpartition(".")[0]
+    return MODULES[prefix] + path[len(prefix) :] if prefix else path
+
+
+def with_moved(packages: Iterable[str]) -> tuple[str, ...]:
+    """Return `packages`, and the current path of every module that was below them."""
+    packages = tuple(packages)
+    prefixes = tuple(f"{one}." for one in packages)
+    moved = [new for old, new in MODULES.items() if new and old.startswith(prefixes)]
+    return tuple(dict.fromkeys([*packages, *map(resolve, packages), *moved]))
+
+
+def getattr_for(
+    module: str, current: Callable[[str], Any] | None = None
+) -> Callable[[str], Any]:
+    """Return a module's ``__getattr__``, which finds what has moved out of it.
+
+    `current` is the ``__getattr__`` for all other names, such as lazy imports.
+    """
+
+    def find(name: str) -> Any:
+        path = f"{module}.{name}"
+        if path in NAMES:
+            return getattr(import_module(NAMES[path]), name)
+        if path in MODULES:
+            return import_module(path)
+        if current is not None:
+            return current(name)
+        reason = f"module {module!r} has no attribute {name!r}"
+        raise AttributeError(reason)
+
+    return find
+
+
+class AliasFinder:
+    """Finds and loads old paths; it must come first on `sys.meta_path`.
+
+    Otherwise Python would load a second copy of each module in a moved package.
+    """
+
+    def find_spec(self, name: str, *_: object) -> ModuleSpec | None:
+        """Return the spec of an old path; None for any other, or a removed add-on."""
+        if not name.startswith("p2pkit."):
+            return None
+        if MODULES.get(name) == "":
+            return ModuleSpec(name, self, is_package=True)  # type: ignore[arg-type]
+        if (new := resolve(name)) == name or (found := find_spec(new)) is None:
+            return None
+        spec = ModuleSpec(name, self, origin=found.origin)  # type: ignore[arg-type]
+        spec.submodule_search_locations = found.submodule_search_locations
+        return spec
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        """Let Python create the placeholder that `exec_module` replaces."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        """Put the moved module in the placeholder's place."""
+        old = module.__name__
+        if MODULES.get(old) == "":
+            vars(module)["__getattr__"] = getattr_for(old)
+            vars(module)["__all__"] = moved_names(old)
+            return
+        moved = sys.modules[old] = import_module(resolve(old))
+        # Importing a submodule binds it in its package, which would hide a function
+        # of the same name. Python skips that step for a module that it already has.
+        for name in vars(moved):
+            if child := sys.modules.get(f"{moved.__name__}.{name}"):
+                sys.modules.setdefault(f"{old}.{name}", child)
+
+    def get_code(self, name: str) -> CodeType:
+        """Return the code of a moved module, for ``python -m OLD.PATH``."""
+        spec: Any = find_spec(resolve(name))
+        code: CodeType = spec.loader.get_code(spec.name)
+        return code
+
+
+def moved_names(module: str) -> list[str]:
+    """Return the names that have moved out of a module."""
+    pairs = (path.rpartition(".") for path in NAMES)
+    return [name for home, _, name in pairs if home == module]

@@ -1,0 +1,102 @@
+"""The options and help of ``lab`` and ``bench``, and a probe for ``doctor``."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from p2pkit.cli.guard import guarded
+from p2pkit.cli.options import parsed_with
+
+
+@parsed_with(allow_extra_args=True, ignore_unknown_options=True)
+@guarded
+def lab(
+    context: typer.Context,
+    notebooks: Annotated[
+        str | None,
+        typer.Option(
+            metavar="FOLDER", help="Folder to open. Default: the lectures and labs."
+        ),
+    ] = None,
+) -> None:
+    """Open JupyterLab on the lectures and labs.
+
+    Other arguments are passed to JupyterLab.
+    """
+    from p2pkit.classroom.cli.lab import run_lab
+
+    run_lab(notebooks, context.args)
+
+
+@guarded
+def bench(
+    experiment: Annotated[
+        str,
+        typer.Argument(
+            help="One of gossip, swim, broadcast, search, vivaldi, attacks, "
+            "attack-matrix, privacy."
+        ),
+    ],
+    variant: Annotated[
+        str | None,
+        typer.Option(
+            help="A variant such as push-feedback-counter. Default: all published ones."
+        ),
+    ] = None,
+    sites: Annotated[
+        int | None, typer.Option(min=2, help="Number of nodes. Default: as published.")
+    ] = None,
+    k: Annotated[
+        list[int] | None,
+        typer.Option(
+            "--k",
+            min=0,
+            help="The experiment's parameter k; repeatable. Default: as published.",
+        ),
+    ] = None,
+    runs: Annotated[
+        int | None, typer.Option(min=2, help="Number of runs per value.")
+    ] = None,
+    seed: Annotated[int | None, typer.Option(help="Seed of the first run.")] = None,
+    others: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--set",
+            metavar="NAME=VALUE",
+            help="Set another option of the experiment; repeatable.",
+        ),
+    ] = None,
+    as_json: Annotated[
+        bool, typer.Option("--json", help="Print one line of JSON per value.")
+    ] = False,
+    out: Annotated[
+        Path | None,
+        typer.Option(
+            help="File for the matrix's heat map. Default: attack-matrix.png."
+        ),
+    ] = None,
+) -> None:
+    """Reproduce a published experiment and compare the results.
+
+    Each value has a 95 % confidence interval, which must meet its acceptance criterion.
+    """
+    from p2pkit.classroom.cli.bench import run_bench
+
+    options = {"variant": variant, "sites": sites, "k": k, "runs": runs, "seed": seed}
+    given = {name: it for name, it in options.items() if it is not None}
+    run_bench(experiment, given, others or [], as_json=as_json, out=out)
+
+
+def probe_grading() -> tuple[str, str, str]:
+    """Check whether `p2pkit grade` can isolate student code."""
+    from p2pkit.classroom.grading.visible import why_not_visible
+    from p2pkit.classroom.sandbox.sandbox import why_no_sandbox
+
+    if why := why_no_sandbox():
+        return "missing", why, "Grade on Linux, or in a virtual machine of Linux."
+    if why := why_not_visible():
+        return "limited", why, "Grades are the same; notebooks are not run with nbval."
+    return "ok", "sandbox for code and for notebooks", ""

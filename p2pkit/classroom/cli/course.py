@@ -1,0 +1,157 @@
+"""Options and inputs that `p2pkit grade` and `p2pkit labs` share."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+if TYPE_CHECKING:
+    from p2pkit.classroom.grading.downloads import Remark
+    from p2pkit.classroom.grading.settings import Settings
+    from p2pkit.classroom.grading.submissions import Collection, Work
+
+
+def path_option(name: str, metavar: str, text: str) -> Any:
+    """Return a command-line option that takes a file or a folder."""
+    return typer.Option(name, metavar=metavar, help=text)
+
+
+SettingsFile = Annotated[
+    Path | None,
+    path_option("--settings", "FILE", "Course settings. Default: course.toml."),
+]
+CourseFolder = Annotated[
+    Path | None,
+    path_option("--course", "FOLDER", "The folder that has source/. Default: labs."),
+]
+OutFolder = Annotated[
+    Path | None, path_option("--out", "FOLDER", "Output folder. Default: grades.")
+]
+RosterFile = Annotated[
+    Path | None,
+    path_option("--roster", "FILE", "The class: a table, or one id per line."),
+]
+NamesFile = Annotated[
+    Path | None,
+    path_option("--names", "FILE", "Table that assigns unassigned submissions to ids."),
+]
+Column = Annotated[
+    str, typer.Option(metavar="NAME", help="The roster column with the student ids.")
+]
+
+
+def settings_of(path: Path | None, **options: Any) -> Settings:
+    """Return the course's settings, with the command-line options taking precedence."""
+    from p2pkit.classroom.grading.settings import settings_in
+
+    return settings_in(path).overridden(**options)
+
+
+class Class:
+    """The labs and students listed in the course settings, loaded and validated."""
+
+    def __init__(self, settings: Settings) -> None:
+        from p2pkit.classroom.lab_files import Course
+        from p2pkit.classroom.lab_files.rosters import roster_in
+        from p2pkit.core import LabError
+
+        self.settings, self.course = settings, Course(settings.course)
+        self.slugs = self.course.require_labs()
+        self.roster = (
+            roster_in(settings.roster, settings.column) if settings.roster else None
+        )
+        self.ids = self.roster.ids if self.roster else None
+        self.notes = list(self.roster.notes if self.roster else ())
+        settings.validate(self.slugs, self.ids)
+        self.sheets = {}
+        for slug, lab in settings.labs.items():
+            if lab.gradebook is None:
+                continue
+            if self.roster is None:
+                reason = f"the gradebook of {slug} needs a roster: set roster as well"
+                raise LabError(reason)
+            headings = self.roster.headings
+            column = headings[self.roster.column] if headings else ""
+            self.sheets[slug] = roster_in(lab.gradebook, column)
+
+    def collect(
+        self, paths: Sequence[Path], unpack_into: Path, only: Sequence[str] = ()
+    ) -> tuple[list[Work], Collection]:
+        """Return the submissions in the downloads, and the collection's remarks."""
+        from p2pkit.classroom.grading.submissions import Collection, Register, names_in
+
+        settings = self.settings
+        for slug in only:
+            self.course.source(slug)  # raises for an unknown lab
+        names = names_in(settings.names, self.roster) if settings.names else {}
+        collection = Collection(
+            self.slugs, Register(self.roster, names, self.sheets), unpack_into,
+            settings.platform, settings.zone,
+        )  # fmt: skip
+        teams = {slug: settings.lab(slug).pairs or () for slug in self.slugs}
+        return collection.collect(paths, teams, only), collection
+
+
+def line_of(remark: Remark) -> str:
+    """Format a remark as a single line without control characters."""
+    return printable(f"{os.fspath(remark.path)}: {remark.sentence}")
+
+
+def printable(text: str) -> str:
+    """Return a text without control characters."""
+    text = text.encode("utf-8", "replace").decode()
+    return "".join(one if one.isprintable() else "?" for one in text)
+
+
+def counted(number: int, noun: str) -> str:
+    """Return a number with its noun, as in ``1 lab`` and ``2 labs``."""
+    return f"{number} {noun}{'s' * (number != 1)}"
+
+
+@contextmanager
+def progress(what: str, total: int) -> Iterator[Callable[[str], None]]:
+    """Show a progress bar in a terminal; yield the function that advances it."""
+    from rich.console import Console
+    from rich.progress import Progress
+
+    console = Console(stderr=True)
+    bare = not console.is_terminal
+    with Progress(console=console, transient=True, disable=bare) as shown:
+        bar = shown.add_task(what, total=total)
+        yield lambda name: shown.update(bar, description=f"{what} {name}", advance=1)
+
+
+SecretFile = Annotated[
+    Path | None,
+    typer.Option(
+        "--secret-file",
+        metavar="FILE",
+        help="File with the course secret. Default: $P2PKIT_COURSE_SECRET.",
+    ),
+]
+
+
+def secret_of(path: Path | None) -> str:
+    """Return the course's secret, from a file or else from the environment.
+
+    It is empty if there is none.
+
+    Raises `LabError` if the file that is named holds none, or its letters cannot be
+    known.
+    """
+    from p2pkit.classroom.lab_files.tables import text_of
+    from p2pkit.classroom.labs.lab import course_secret
+    from p2pkit.core import LabError
+
+    if path is None:
+        return course_secret()
+    secret = text_of(path).strip()
+    if not secret:
+        reason = f"{path} is empty: write a phrase there that students do not know"
+        raise LabError(reason)
+    return secret

@@ -1,0 +1,116 @@
+"""`p2pkit lab`: prepare the student's copy of the course, and start JupyterLab."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from importlib.util import find_spec
+from pathlib import Path
+
+from p2pkit.classroom.lectures.course import LECTURES, RECORD, student_files, update
+from p2pkit.cli.guard import fail, say, warn
+from p2pkit.observe.graph import install_line
+
+OFFLINE = (
+    "--LabApp.news_url=None",
+    "--LabApp.extension_manager=readonly",
+    "--LabApp.check_for_updates_class="
+    "jupyterlab.handlers.announcements.NeverCheckForUpdate",
+)
+"""Options that keep JupyterLab from fetching news, extensions and updates."""
+
+CONFIG = Path(__file__).parents[2] / "cli" / "jupyter"
+"""JupyterLab's default settings, and the file that enables our server extension."""
+
+TOUR = "00_start_here.ipynb"
+"""The lecture that JupyterLab opens with."""
+
+CHECKOUT = Path(__file__).resolve().parents[3]
+"""The repository, if the kit runs from one."""
+
+COURSE = Path(__file__).resolve().parents[2] / "course"
+"""Lectures, released labs and the manual inside an installed wheel."""
+
+COPY = "p2pkit-course"
+"""The folder that the course is copied to from an installed wheel."""
+
+
+def run_lab(folder: str | None, args: list[str]) -> None:
+    """Run JupyterLab until it exits, on `folder` or the default from `root_of`."""
+    if find_spec("jupyterlab") is None:
+        fail(f"JupyterLab is not installed here: {install_line('notebook')}")
+    root = root_of(folder)
+    say(f"JupyterLab on {root}; its address follows. Ctrl-C twice ends it.")
+    command = [sys.executable, "-m", "jupyterlab", f"--ServerApp.root_dir={root}"]
+    command += [*OFFLINE, *_rights()]
+    known = os.environ.get("JUPYTER_CONFIG_PATH")
+    paths = [*([known] if known else []), str(CONFIG)]
+    os.environ["JUPYTER_CONFIG_PATH"] = os.pathsep.join(paths)
+    if tour := tour_in(root):
+        command.append(f"--LabApp.default_url=/lab/tree/{tour}")
+    if os.name == "posix":
+        # No second process in between: signals and the exit status are Jupyter's.
+        os.execv(sys.executable, [*command, *args])
+    raise SystemExit(subprocess.call([*command, *args]))
+
+
+def _rights() -> list[str]:
+    """Return the option that lets root start Jupyter."""
+    # In a container root is often the only user. The server listens on loopback and
+    # requires a token, so refusing root would protect nothing.
+    is_root = hasattr(os, "geteuid") and os.geteuid() == 0
+    return ["--allow-root"] if is_root else []
+
+
+def root_of(
+    folder: str | None, checkout: Path = CHECKOUT, course: Path = COURSE
+) -> Path:
+    """Return the folder to open, with the student's copy of the course up to date.
+
+    That is `folder`; else the current directory or the checkout, if it has notebooks;
+    else a copy of the installed course, made in the current directory.
+    """
+    if folder is not None:
+        if not Path(folder).is_dir():
+            fail(f"there is no folder {folder}: name one that holds notebooks")
+        return Path(folder).resolve()
+    here = Path.cwd()
+    is_copy = (here / RECORD / LECTURES).is_dir() or here.name == COPY
+    for place in (checkout,) if is_copy else (here, checkout):
+        if (place / "notebooks" / TOUR).is_file():
+            _copy(place, place / LECTURES, with_labs=False)
+            return place
+        if (place / "notebooks").is_dir():
+            return place if (place / "labs").is_dir() else place / "notebooks"
+    if not course.is_dir():
+        return here
+    copy = here if is_copy else here / COPY
+    _copy(course, copy, with_labs=True)
+    return copy
+
+
+def _copy(source: Path, target: Path, *, with_labs: bool) -> None:
+    try:
+        files = student_files(source, with_labs=with_labs)
+        if not with_labs:
+            files = {k.removeprefix(f"{LECTURES}/"): v for k, v in files.items()}
+        for name in update(target, files):
+            warn(f"kept your edited {target / name}; rename it to get the new version")
+    except ValueError as error:
+        fail(str(error))
+    except OSError as error:
+        fail(f"cannot copy the course to {target}: {error}; use a writable folder")
+
+
+def tour_in(root: Path) -> str:
+    """Return the first lecture's POSIX path relative to `root`, or "" if missing."""
+    for pattern in (f"{LECTURES}/*/01_start_here.ipynb", f"notebooks/{TOUR}", TOUR):
+        for path in sorted(root.glob(pattern)):
+            return path.relative_to(root).as_posix()
+    return ""
+
+
+def _jupyter_server_extension_points() -> list[dict[str, str]]:
+    """Name our server extension; older configuration files name this module."""
+    return [{"module": "p2pkit.cli.jupyter_extension"}]

@@ -1,0 +1,232 @@
+"""`p2pkit labs`: write, verify and release labs, and compare submissions."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pkit.classroom.cli.course import (
+    Class,
+    Column,
+    CourseFolder,
+    NamesFile,
+    OutFolder,
+    RosterFile,
+    SecretFile,
+    SettingsFile,
+    counted,
+    line_of,
+    path_option,
+    progress,
+    secret_of,
+    settings_of,
+)
+from p2pkit.cli.guard import fail, guarded, say, warn
+
+if TYPE_CHECKING:
+    from p2pkit.classroom.lab_files.verify import Proof
+
+
+labs = typer.Typer(
+    name="labs",
+    help="Write, verify and release labs, and compare submissions.",
+    no_args_is_help=True,
+)
+Labs = Annotated[
+    list[str] | None,
+    typer.Argument(metavar="[LAB]...", help="Such as lab1_gossip. Default: all."),
+]
+
+
+@labs.command("list")
+@guarded
+def list_labs(course: CourseFolder = None, settings_file: SettingsFile = None) -> None:
+    """List the labs of a course, with their points and number of checks."""
+    from p2pkit.classroom.lab_files import Course
+    from p2pkit.classroom.labs import find
+
+    for slug in Course(settings_of(settings_file, course=course).course).require_labs():
+        lab = find(slug)
+        say(
+            f"{slug:24} {lab.points:4g} points, {len(lab.checks):2} checks: {lab.title}"
+        )
+
+
+@labs.command()
+@guarded
+def new(
+    name: Annotated[str, typer.Argument(help="Such as tides or lab12_tides.")],
+    course: CourseFolder = None,
+    settings_file: SettingsFile = None,
+) -> None:
+    """Write a small working lab to start from: notebook, checks, a wrong answer."""
+    from p2pkit.classroom.lab_files import Course
+    from p2pkit.classroom.lab_files.new import new_lab
+
+    course = settings_of(settings_file, course=course).course
+    folder = new_lab(Course(course), name)
+    say(f"wrote {folder}")
+    say(f"edit it, then run: p2pkit labs verify {folder.name} --course {course}")
+
+
+@labs.command()
+@guarded
+def release(
+    slugs: Labs = None,
+    course: CourseFolder = None,
+    settings_file: SettingsFile = None,
+    student: Annotated[
+        str | None, typer.Option(metavar="ID", help="Release for this student only.")
+    ] = None,
+    roster: RosterFile = None,
+    into: Annotated[
+        Path | None,
+        path_option("--into", "FOLDER", "Output folder. Default: the course folder."),
+    ] = None,
+    archive: Annotated[
+        Path | None,
+        path_option("--zip", "FILE", "Also write one zip file for the platform."),
+    ] = None,
+    column: Column = "",
+    secret_file: SecretFile = None,
+) -> None:
+    """Write the notebooks for students: stubs and visible checks, no solutions.
+
+    With a roster, each student gets a folder of personal notebooks, whose parameters
+    and seeds derive from the course secret. Without one, the notebooks are generic.
+    """
+    from p2pkit.classroom.grading.exports import handout_zip
+    from p2pkit.classroom.lab_files import Course
+    from p2pkit.classroom.lab_files import release as write_released
+    from p2pkit.classroom.lab_files.release import release_to_all
+    from p2pkit.classroom.labs.lab import require_secret
+
+    if student is not None and roster is not None:
+        fail("pass --student or --roster, not both")
+    settings = settings_of(
+        settings_file, course=course, roster=roster, column=column,
+        secret_file=secret_file,
+    )  # fmt: skip
+    target, secret = into or settings.course, secret_of(settings.secret_file)
+    is_class = student is None and bool(
+        roster or (settings.personal and settings.roster)
+    )
+    if student or is_class:
+        require_secret(secret)
+    if not is_class:
+        if archive or (settings.personal and not student):
+            fail("personal notebooks and --zip need the class: pass --roster FILE")
+        found = Course(settings.course)
+        chosen = slugs or found.require_labs()
+        paths = write_released(found, target, student or "", secret, chosen)
+        say(f"{counted(len(paths), 'lab')} in {target}")
+        return
+    group = Class(settings)
+    assert group.roster is not None
+    for line in group.notes:
+        warn(line)
+    students, chosen = group.roster.ids, slugs or group.slugs
+    with progress("releasing", len(students)) as advance:
+        for one in release_to_all(group.course, target, students, secret, chosen):
+            advance(one)
+    say(f"{counted(len(students), 'student')} in {target}")
+    if archive:
+        sheet = group.sheets.get(chosen[0], group.roster)
+        archive.write_bytes(handout_zip(target, chosen, sheet))
+        say(f"wrote {archive}")
+
+
+@labs.command()
+@guarded
+def similar(
+    submissions: Annotated[
+        list[Path], typer.Argument(help="The downloads or folders that you grade.")
+    ],
+    course: CourseFolder = None,
+    settings_file: SettingsFile = None,
+    out: OutFolder = None,
+    roster: RosterFile = None,
+    column: Column = "",
+    names: NamesFile = None,
+    threshold: Annotated[
+        float, typer.Option(min=0, max=1, help="Smallest shared fraction to report.")
+    ] = 0.6,
+) -> None:
+    """Show pairs of submissions that share code side by side; runs none of it."""
+    from p2pkit.classroom.grading.comparison import compare
+    from p2pkit.classroom.grading.results import replace_file
+    from p2pkit.classroom.lab_files import released
+
+    settings = settings_of(
+        settings_file, course=course, out=out, roster=roster, column=column, names=names
+    )
+    group = Class(settings)
+    works, found = group.collect(submissions, settings.out / "unpacked")
+    for slug in group.slugs:
+        if of_lab := [one.submission for one in works if one.submission.slug == slug]:
+            given = released(group.course.source(slug))
+            pairs, page = compare(of_lab, given, threshold, found.remarks)
+            path = settings.out / "similarity" / f"{slug}.html"
+            replace_file(path, page.encode())
+            for one in pairs:
+                say(f"{slug}: {one.one} and {one.other} share {one.share:.0%}")
+            say(f"{slug}: {counted(len(pairs), 'similar pair')}: see {path}")
+    for remark in found.remarks:
+        warn(line_of(remark))
+    if not works:
+        fail("found no submissions to compare")
+
+
+@labs.command()
+@guarded
+def verify(
+    slugs: Labs = None,
+    course: CourseFolder = None,
+    settings_file: SettingsFile = None,
+    jobs: Annotated[
+        int, typer.Option(min=1, max=64, help="Trials run in parallel.")
+    ] = 1,
+    students: Annotated[
+        int,
+        typer.Option(
+            min=0, max=10_000, help="Extra students to try the solution with."
+        ),
+    ] = 0,
+    mutants: Annotated[
+        bool, typer.Option(help="Also test mutants of the solution.")
+    ] = True,
+) -> None:
+    """Test that the checks of labs give the right points.
+
+    The solution must earn everything, the stub nothing, and each wrong answer must lose
+    exactly the points that its file lists. Each mutant, the solution with one small
+    change, must lose points or be listed in the lab's equivalent.toml.
+    """
+    from p2pkit.classroom.lab_files import Course
+    from p2pkit.classroom.lab_files.verify import sound_cases, trials_of
+    from p2pkit.classroom.lab_files.verify import verify as proofs_of
+    from p2pkit.classroom.labs import find
+    from p2pkit.classroom.labs.lab import explained
+
+    found = Course(settings_of(settings_file, course=course).course)
+    chosen = slugs or found.require_labs()
+    for slug in chosen:
+        with explained(f"cannot read the source of {slug}"):  # once, not in each trial
+            sound_cases(found.source(slug), find(slug))
+    trials = trials_of(found, chosen, students, mutants=mutants)
+    proofs = [_reported(one) for one in proofs_of(trials, jobs)]
+    wrong = sum(bool(proof.problems) for proof in proofs)
+    if wrong:
+        fail(f"{wrong} of {len(proofs)} trials failed")
+    say(f"all {len(proofs)} trials passed")
+
+
+def _reported(proof: Proof) -> Proof:
+    """Print the result of a finished trial, and return it."""
+    result = proof.summary or f"{sum(proof.points.values()):g} points"
+    say(f"{'FAIL' if proof.problems else 'ok  '} {proof.trial}: {result}")
+    for problem in proof.problems:
+        say(f"      {problem}")
+    return proof

@@ -1,0 +1,218 @@
+"""Eclipse attack experiments: one key before, during and after the attack.
+
+A value is stored and read. Attackers then join, stay until every earlier copy has
+expired, and leave. The experiment is `besiege`, which a notebook shows with
+``listing("p2pkit.classroom.experiments.attack_experiments", "besiege")``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import asdict, dataclass, replace
+from statistics import fmean
+from typing import TYPE_CHECKING, Any
+
+from p2pkit.attacks import Eclipse
+from p2pkit.classroom.experiments import SETTLE_S, data_frame
+from p2pkit.cluster import Cluster
+from p2pkit.core.driver import seeded
+from p2pkit.faults import Constant, Link
+from p2pkit.observe.check import closest
+from p2pkit.observe.paths import operations
+from p2pkit.protocols import Kademlia
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+BEFORE, DURING, AFTER = "before", "during", "after"
+
+DEFENSES: dict[str, Any] = {"bep42": "enforce", "max_per_net": 1, "paths": 3}
+"""Kademlia settings that enable all defenses against Sybil and eclipse attacks."""
+
+LOOKUPS = 4
+"""Number of lookups per contamination measurement, each from a different node."""
+
+PUBLISHER = 0
+"""Index of the node that stores the value and periodically republishes it."""
+
+
+@dataclass(frozen=True)
+class Siege:
+    """The target, attackers and measurement settings of an attack on one key."""
+
+    # Numbers of honest nodes, attacker identities, and /24 subnets that these use
+    nodes: int = 64
+    attackers: int = 32
+    machines: int = 1
+    # The value to store; its hash is the target key
+    value: bytes = b"a page that somebody does not want to be read"
+    reads: int = 40  # reads per sample, each by a random honest node
+    # Samples per phase; the last is taken after everything stored in the previous phase
+    # has expired
+    samples: int = 1
+    # Lifetime of a stored copy. Two hours in the Mainline DHT; shorter here, as it only
+    # scales time. The publisher republishes after half of it.
+    expire_s: float = 60.0
+    loss: float = 0.0  # probability, 0 to 1, that a datagram is lost
+    # As for a `Cluster`
+    carrier: str = "virtual"
+    processes: int = 4
+    network: str = "host"
+
+
+@dataclass(frozen=True)
+class Sample:
+    """One measurement of the key under attack."""
+
+    phase: str  # ``before``, ``during`` or ``after``
+    at_s: float  # seconds since the run began
+    success: float  # share of the reads that returned the value
+    contamination: float  # share of attackers among the k nearest that are found
+    asked: float  # mean number of peers queried per read
+    # Messages from all honest nodes per read: queries, replies and maintenance.
+    sent: float
+    spent: int  # messages that all attackers have sent so far
+
+
+def besiege(seed: int, siege: Siege, **settings: Any) -> Iterator[Sample]:
+    """Attack one key of a Kademlia network and yield the measurements.
+
+    `siege` describes the attack. `**settings` are Kademlia settings, such as `DEFENSES`
+    or ``k=20``.
+    """
+    with _network(seed, siege, settings) as cluster:
+        cluster.advance(SETTLE_S)
+        key = cluster[PUBLISHER].put(siege.value)
+        yield from _look(cluster, siege, key, BEFORE)
+        cluster.add_attackers(
+            Eclipse, siege.attackers, machines=siege.machines, target=key
+        )
+        yield from _look(cluster, siege, key, DURING)
+        for attacker in cluster.attackers:
+            attacker.stop()
+        yield from _look(cluster, siege, key, AFTER)
+
+
+def phases(seed: int, siege: Siege, **settings: Any) -> dict[str, Sample]:
+    """Return the last sample of each phase of an attack."""
+    return {one.phase: one for one in besiege(seed, siege, **settings)}
+
+
+def sieges(
+    name: str,
+    values: Iterable[Any],
+    seeds: Iterable[int],
+    siege: Siege | None = None,
+    **settings: Any,
+) -> pd.DataFrame:
+    """Repeat the attack for each value of a `Siege` field or a Kademlia setting.
+
+    Each seed builds one network, and each `Sample` becomes one row.
+    """
+    begun, seeds, rows = siege or Siege(), list(seeds), []
+    for value in values:
+        is_field = name in Siege.__dataclass_fields__
+        one = replace(begun, **{name: value}) if is_field else begun
+        some = settings if is_field else {**settings, name: value}
+        for seed in seeds:
+            looks = besiege(seed, one, **some)
+            rows += [{name: value, "seed": seed, **asdict(look)} for look in looks]
+    return data_frame(rows)
+
+
+def _network(seed: int, siege: Siege, settings: dict[str, Any]) -> Cluster:
+    virtual = siege.carrier == "virtual"
+    half_s = siege.expire_s / 2
+    return Cluster(
+        Kademlia,
+        siege.nodes,
+        None if virtual else siege.processes,
+        seed=seed,
+        carrier=siege.carrier,
+        network=siege.network,
+        progress="none",
+        link=Link(latency=Constant(0.01 if virtual else 0.0), loss=siege.loss),
+        item_expire_s=siege.expire_s,
+        republish_s=half_s,
+        replicate_s=half_s,
+        **settings,
+    )
+
+
+def _look(cluster: Cluster, siege: Siege, key: int, phase: str) -> Iterator[Sample]:
+    """Sample a key repeatedly until all earlier copies have expired."""
+    began_s, whole_s = cluster.now(), 1.1 * siege.expire_s
+    rng = seeded(cluster.seed, phase)
+    for number in range(1, siege.samples + 1):
+        due_s = began_s + whole_s * number / siege.samples
+        cluster.advance(max(0.0, due_s - cluster.now()))
+        success, asked, sent = _read(cluster, siege, key, rng)
+        spent = sum(one.inspect()["spent"] for one in _alive(cluster.attackers))
+        share = contamination(cluster, key, rng)
+        yield Sample(phase, cluster.now(), success, share, asked, sent, spent)
+
+
+def _read(
+    cluster: Cluster, siege: Siege, key: int, rng: Any
+) -> tuple[float, float, float]:
+    """Return the success rate of reads, and peers queried and messages per read."""
+    readers = rng.choices(range(PUBLISHER + 1, siege.nodes), k=siege.reads)
+    calls = [(reader, "get", (key,)) for reader in readers]
+    before = _sent_by_honest(cluster)
+    found = cluster.call_many(calls, in_flight=4)
+    sent = _sent_by_honest(cluster) - before
+    looked = operations(cluster.trace, "get")[-siege.reads :]
+    return (
+        sum(one == siege.value for one in found) / siege.reads,
+        fmean(one["asked"] for one in looked),
+        sent / siege.reads,
+    )
+
+
+def _sent_by_honest(cluster: Cluster) -> int:
+    names = {one.name for one in cluster.honest}
+    seen = [one for one in cluster.snapshot().nodes if one.name in names]
+    return sum(it.messages for one in seen for it in one.counters.sent.values())
+
+
+def contamination(cluster: Cluster, key: int, rng: Any) -> float:
+    """Return the share of attackers among the k nearest that honest nodes find.
+
+    `cluster`: Kademlia nodes, with or without attackers. `key`: the key to look up.
+    `rng`: chooses the nodes that perform the lookups.
+    """
+    bad = {one.id for one in cluster.attackers}
+    lookers = rng.sample(_alive(cluster.honest), LOOKUPS)
+    found = [contact.id for one in lookers for contact in one.lookup(key)]
+    return sum(one in bad for one in found) / len(found)
+
+
+def _alive(nodes: Iterable[Any]) -> list[Any]:
+    return [one for one in nodes if one.state == "alive"]
+
+
+def liars(
+    seed: int, share: float, nodes: int = 96, lookups: int = 40, **settings: Any
+) -> float:
+    """Return how often a lookup finds the nearest honest node despite lying nodes.
+
+    These attackers have random ids, not ids near the key, and lie about every key: they
+    disrupt the lookup path.
+
+    `seed`: the random seed. `share`: fraction of all nodes that attack, in [0, 1).
+    `nodes`: number of honest nodes. `lookups`: number of lookups of random keys, each
+    by an honest node. `**settings`: Kademlia settings, such as ``paths=3``.
+    """
+    with _network(seed, Siege(nodes=nodes), settings) as cluster:
+        cluster.advance(SETTLE_S)
+        count = round(nodes * share / (1 - share))
+        if count:
+            cluster.add_attackers(Eclipse, count, near_bits=0, all_keys=True)
+        cluster.advance(SETTLE_S)
+        rng, found = seeded(seed, "liars"), 0
+        for _ in range(lookups):
+            key, looker = rng.getrandbits(160), rng.choice(cluster.honest)
+            others = [one.id for one in cluster.honest if one.id != looker.id]
+            ids = [contact.id for contact in looker.lookup(key)]
+            found += closest(others, key, 1)[0] in ids
+    return found / lookups

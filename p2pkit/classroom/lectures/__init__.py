@@ -1,0 +1,1 @@
+"""Support for lectures: the student's copy of the course, and packets to look at."""

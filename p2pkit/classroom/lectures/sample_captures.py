@@ -1,0 +1,137 @@
+"""Generator of p2pkit's sample captures; run this module with ``python -m``.
+
+Each holds a few seconds of typical traffic of a small cluster, so that packet labs work
+without capture privileges. Regenerate them when a wire format changes;
+``Packets.sample("kademlia")`` opens one.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import json
+import sys
+from pathlib import Path
+from typing import Any
+
+from p2pkit.classroom.lectures.packet_anatomy import first_with
+from p2pkit.classroom.lectures.wireshark_view import STORED, view_by_tshark
+from p2pkit.cluster import Cluster
+from p2pkit.core import Id
+from p2pkit.observe.capture import Packets
+from p2pkit.observe.capture import packets as samples
+from p2pkit.observe.capture.packets import scapy_room
+from p2pkit.observe.membership import agreement
+from p2pkit.protocols import Gnutella, Kademlia, Plumtree, Swim
+
+SEED = 7
+WORDS = "a small world.txt"
+TORRENT = Id.parse(bytes(range(20)))
+
+
+def small(protocol_class: type[Any], nodes: int, **options: Any) -> Cluster:
+    """Return a cluster in a private network, where packets have realistic sizes."""
+    fixed: dict[str, Any] = {"seed": SEED, "network": "private", "progress": "none"}
+    return Cluster(protocol_class, nodes, 2, **fixed, **options)
+
+
+def kademlia(path: Path) -> None:
+    """Capture six nodes joining two, then a put, get, announce, lookup and ping."""
+    with small(Kademlia, 2) as cluster, cluster.capture(path, overwrite=True):
+        cluster.add(6)
+        assert cluster[5].get(cluster[1].put(b"hello")) == b"hello"
+        cluster[2].announce(TORRENT, 6999)
+        assert cluster[6].get_peers(TORRENT)
+        cluster[3].lookup(TORRENT)
+        cluster[4].ping(cluster[7].address)
+
+
+def swim(path: Path) -> None:
+    """Capture two members joining three, then a crash and its dissemination."""
+    with small(Swim, 3) as cluster, cluster.capture(path, overwrite=True):
+        cluster.add(2)
+        cluster.wait_ready()
+        cluster.kill(4)
+        cluster.wait_until(lambda one: bool(agreement(one.snapshot())), 60)
+
+
+def forged(path: Path) -> None:
+    """Capture spoofed queries: the victim gets the token, and a guessed one fails."""
+    bench, krpc = scapy_room("workbench"), scapy_room("krpc").KRPC
+    with small(Kademlia, 3) as cluster:
+        cluster.wait_ready()
+        victim, node = cluster.addresses[1], cluster.addresses[2]
+        headers = bench.IP(src=victim[0], dst=node[0])
+        headers /= bench.UDP(sport=victim[1], dport=node[1])
+        asked = {"id": 7, "info_hash": TORRENT}
+        guess = asked | {"port": 6999, "token": b"guess", "implied_port": 1}
+        with cluster.capture(path, overwrite=True):
+            cluster.send_packet(headers / krpc(q="get_peers", t="g1", a=asked))
+            cluster.send_packet(headers / krpc(q="announce_peer", t="g2", a=guess))
+            cluster[1].ping(node)  # answered after the spoofed queries
+
+
+def gnutella(path: Path) -> None:
+    """Capture a servent that restarts, reconnects, searches and fetches a file."""
+    with small(Gnutella, 6, port=6346) as cluster:
+        cluster.wait_ready()
+        cluster[4].share(WORDS, b"abc" * 500)
+        with cluster.capture(path, overwrite=True):
+            cluster.kill(1)
+            cluster.restart(1)
+            cluster.wait_ready()
+            peer = next(iter(cluster.graph()["n01"]))
+            cluster[1].ping(cluster[int(peer[1:])].address)
+            hits = cluster[1].search("small world")
+            assert cluster[1].fetch(hits[0]) == b"abc" * 500
+
+
+def plumtree(path: Path) -> None:
+    """Capture three broadcasts; the first one builds the tree."""
+    with small(Plumtree, 6) as cluster:
+        cluster.wait_ready()
+        with cluster.capture(path, overwrite=True):
+            for word in (b"one", b"two", b"three"):
+                cluster[0].broadcast(word)
+                cluster.advance(0.5)
+
+
+SAMPLES = {one.__name__: one for one in (forged, gnutella, kademlia, plumtree, swim)}
+"""The function that generates each sample, by name."""
+
+LOOKED_AT = {"kademlia": "query find_node 00010203", "gnutella": "Gnutella Ping"}
+"""For each sample, the summary of the packet whose Wireshark dissection is stored."""
+
+
+def make(folder: Path) -> list[Path]:
+    """Generate every sample in a folder; return the paths."""
+    made = []
+    for name, fill in SAMPLES.items():
+        path = folder / f"{name}.pcapng"
+        with contextlib.redirect_stdout(io.StringIO()):
+            fill(path)
+        made.append(path)
+    return made
+
+
+def seen_by_wireshark() -> dict[str, dict[int, str]]:
+    """Return tshark's dissections of the packets that the lectures show."""
+    found = {}
+    for name, summary in LOOKED_AT.items():
+        packets = Packets.sample(name)
+        index = first_with(packets, summary)
+        found[name] = {index: view_by_tshark(packets.path, index)}
+    return found
+
+
+def main() -> None:
+    """Regenerate the samples in the package, and print their sizes."""
+    for path in make(samples.FOLDER):
+        kilobytes = path.stat().st_size / 1000
+        sys.stdout.write(f"{path.name}: {kilobytes:.0f} kB\n")
+    text = json.dumps(seen_by_wireshark(), indent=1)
+    STORED.write_text(f"{text}\n", encoding="utf-8")
+
+
+if __name__ == "__main__":
+    main()

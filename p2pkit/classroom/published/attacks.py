@@ -1,0 +1,186 @@
+"""Measured effectiveness of attacks and defenses, as rows with tolerances.
+
+`rows` is what ``p2pkit bench attacks`` prints. The expected values are p2pkit's own
+claims, or closed forms where they exist.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
+
+from p2pkit.attacks import Sybil
+from p2pkit.classroom.experiments import ID_BITS, SETTLE_S, amplification, at_rest
+from p2pkit.classroom.experiments.attack_experiments import (
+    AFTER,
+    BEFORE,
+    DEFENSES,
+    DURING,
+    Sample,
+    Siege,
+    phases,
+)
+from p2pkit.classroom.published import Gate, Row, row
+from p2pkit.core import LabError
+from p2pkit.core.driver import seeded
+from p2pkit.protocols.kademlia import Kademlia, detection
+
+CLAIM = "claim of this kit"
+BEP42 = "closed form: m addresses against n / 8 nodes"
+AT_MOST_TENTH = Gate(float("inf"), 0.10, is_share=False)
+AT_LEAST_95 = Gate(0.05, float("inf"), is_share=False)
+AT_MOST_HALF_MORE = Gate(float("inf"), 0.5, is_share=False)
+FIFTH = Gate(0.2, 0.2, is_share=False)
+FALSE_ALARMS = Gate(float("inf"), 0.01, is_share=False)
+LESS = Gate(float("inf"), 0.0, is_share=False)
+
+ALONE: dict[str, dict[str, Any]] = {
+    "bep42": {"bep42": "enforce"},
+    "max_per_net": {"max_per_net": 1},
+    "paths": {"paths": 3},
+}
+"""Settings that enable each defense on its own."""
+
+PARTS = ("siege", "switches", "grinding", "detector", "amplification")
+
+
+def rows(
+    variant: str | None = None,
+    nodes: int = 64,
+    attackers: int = 32,
+    machines: int = 1,
+    k: int | Sequence[int] = 8,
+    loss: float = 0.0,
+    carrier: str = "virtual",
+    processes: int = 4,
+    expire_s: float | None = None,
+    value: str = Siege.value.decode(),
+    runs: int = 5,
+    seed: int = 7,
+) -> Iterator[Row]:
+    """Run the experiments, yielding one row per quantity as soon as it is measured.
+
+    The variants are ``siege`` (an eclipse with defenses off and on), ``switches`` (each
+    defense alone), ``grinding`` (under BEP 42) and ``amplification``; by default all of
+    them. The variant ``detector`` measures the alarms for censored keys.
+
+    Other options are those of `Siege`; `k` is the replication factor and bucket size,
+    or several. With the carrier ``real`` each run takes a minute or two. `expire_s`,
+    the lifetime of stored copies, defaults to 12 s there and 60 s in virtual time.
+    `runs` is the number of networks per row, and `seed` that of the first.
+    """
+    if variant not in (None, *PARTS):
+        reason = f"a variant is one of {', '.join(PARTS)}, not {variant!r}"
+        raise LabError(reason)
+    kept_s = expire_s or (60.0 if carrier == "virtual" else 12.0)
+    siege = Siege(
+        nodes=nodes, attackers=attackers, machines=machines, value=value.encode(),
+        loss=loss, carrier=carrier, processes=processes, expire_s=kept_s,
+    )  # fmt: skip
+    parts = {"siege": _siege, "switches": _switches, "grinding": _grinding}
+    if variant == "detector":  # only on request, since it does not suit every k
+        parts[variant] = _detector
+    for name, part in parts.items():
+        for one in [k] if isinstance(k, int) else k:
+            if variant in (None, name):
+                yield from part(siege, range(seed, seed + runs), one)
+    if variant in (None, "amplification"):
+        yield from _amplification(seed, carrier)
+
+
+def _siege(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
+    who = f"{siege.attackers} Eclipses on {siege.machines} machines, k = {k}"
+    off = [phases(seed, siege, k=k) for seed in seeds]
+    yield from _phases(f"{who}, defenses off", off, AT_MOST_TENTH, 0.0)
+    on = [phases(seed, siege, k=k, **DEFENSES) for seed in seeds]
+    yield from _phases(f"{who}, defenses on", on, AT_LEAST_95, 1.0)
+    ratios = [
+        defended[DURING].asked / max(1.0, plain[BEFORE].asked)
+        for plain, defended in zip(off, on, strict=True)
+    ]
+    what = "asked, of honest"
+    gate = AT_MOST_HALF_MORE
+    yield row(f"{who}, defenses on", what, ratios, 1.0, CLAIM, gate)
+
+
+def _phases(
+    setting: str, found: list[dict[str, Sample]], gate: Gate, claim: float
+) -> Iterator[Row]:
+    for phase in (BEFORE, DURING, AFTER):
+        some = [one[phase] for one in found]
+        law = (claim, CLAIM, gate) if phase == DURING else (1.0, CLAIM, AT_LEAST_95)
+        yield row(setting, f"reads {phase}", [one.success for one in some], *law)
+        shares = [one.contamination for one in some]
+        yield row(setting, f"contamination {phase}", shares)
+        yield row(setting, f"asked a read {phase}", [one.asked for one in some])
+
+
+def _switches(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
+    for name, switch in ALONE.items():
+        found = [phases(seed, siege, k=k, **switch)[DURING] for seed in seeds]
+        setting = f"{name} alone, k = {k}"
+        yield row(setting, "reads during", [one.success for one in found])
+        yield row(setting, "contamination", [one.contamination for one in found])
+
+
+def _grinding(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
+    """Compare an eclipse under BEP 42 with the closed form: 8 id ranges per address."""
+    expected = siege.attackers / (siege.attackers + siege.nodes / 8)
+    found = [phases(seed, siege, k=k, bep42="enforce")[DURING] for seed in seeds]
+    setting = f"{siege.attackers} addresses under BEP 42, k = {k}"
+    shares = [one.contamination for one in found]
+    yield row(setting, "contamination", shares, expected, BEP42, FIFTH)
+
+
+def _detector(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
+    """Measure the detector's alarm rates, on simulated lookups and in the model."""
+    setting, seeds = f"detector, k = {k}", list(seeds)
+    if k not in detection.THRESHOLDS:
+        reason = f"the detector has no threshold for k = {k}: use --k 8 or --k 20"
+        raise LabError(reason)
+    laws = {
+        (0, 0): (0.01, CLAIM, FALSE_ALARMS),
+        (k, 40): (1.0, CLAIM, AT_LEAST_95),
+    }
+    for sybils, bits in (0, 0), (1, 40), (k, 40), (k, 6), (k, 4):
+        rates = [alarm_rate(seed, sybils, bits, siege.nodes, k=k) for seed in seeds]
+        who = f"{sybils} Sybils, {bits} bits" if sybils else "no Sybil"
+        yield row(f"{setting}, alarms", who, rates, *laws.get((sybils, bits), ()))
+    for threshold in dict.fromkeys((detection.THRESHOLDS[k], detection.THRESHOLDS[20])):
+        rngs = (seeded(seed, "detector") for seed in seeds)
+        rates = [detection.false_alarm_rate(25_000, k, x, threshold) for x in rngs]
+        model = f"{setting}, false alarms in a model of 25,000 nodes"
+        yield row(model, f"threshold {threshold}", rates)
+
+
+def alarm_rate(seed: int, sybils: int, bits: int, nodes: int, **settings: Any) -> float:
+    """Return the share of keys for which a lookup's result raises an alarm.
+
+    Uses 200 random keys without `sybils`; else one whose first `bits` they share.
+    """
+    rng, alarms = seeded(seed, "keys"), []
+    with at_rest(Kademlia, nodes, seed, **settings) as cluster:
+        keys = [rng.getrandbits(ID_BITS) for _ in range(1 if sybils else 200)]
+        if sybils:
+            cluster.add_attackers(Sybil, sybils, target=keys[0], near_bits=bits)
+            cluster.advance(SETTLE_S)
+        for key in keys:
+            ids = [one.id for one in rng.choice(cluster.honest).lookup(key)]
+            alarms.append(detection.is_censored(key, ids, nodes))
+    return sum(alarms) / len(alarms)
+
+
+def _amplification(seed: int, carrier: str) -> Iterator[Row]:
+    for setting, found in (
+        ("amplification, IP level", amplification.kademlia_levers(seed, carrier)),
+        ("amplification, others", amplification.other_levers(seed, carrier)),
+    ):
+        for one in found:
+            yield row(setting, f"{one.protocol} {one.query}", [one.ip_factor])
+    restrained = amplification.kademlia_levers(
+        seed, carrier, **amplification.RESTRAINED
+    )
+    for one in restrained:
+        setting = "amplification, restrained"
+        what = f"{one.protocol} {one.query}"
+        yield row(setting, what, [one.ip_factor], 1.0, CLAIM, LESS)

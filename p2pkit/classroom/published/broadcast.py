@@ -1,0 +1,181 @@
+"""Reproduction of the published results of HyParView, Plumtree and Cyclon.
+
+`rows` is what ``p2pkit bench broadcast`` prints. Runs of 10,000 nodes are compared with
+the published values; runs of any other size are compared with a random regular graph of
+the same size.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from math import inf
+from statistics import fmean
+
+import networkx as nx
+
+from p2pkit.classroom.experiments import broadcast_experiments as experiments
+from p2pkit.classroom.published import Asked, Gate, Row, Variants, measured, row
+from p2pkit.core import topologies
+from p2pkit.core.driver import seeded
+from p2pkit.observe import views
+from p2pkit.protocols import HyParView
+
+NODES, FEWER = 10_000, 1000
+"""The paper's network size, and a smaller one for rows that need many overlays."""
+
+LEITAO, IDEAL = "Leitao et al. 2007", "random regular graph of this size"
+PATH, CLUSTERING, LAST_HOP = 6.39, 0.00092, 9.0
+
+UNREPAIRED = {0.3: 0.998, 0.5: 0.956, 0.7: 0.416, 0.8: 0.002}
+"""Largest component of 10,000 nodes by share of failures, from an independent rerun."""
+
+CYCLON = {"clustering": 0.0068, "path": 2.60}
+SHARES = (0.3, 0.5, 0.7, 0.8, 0.9)
+CLOSE, REACHED = Gate(0.03, 0.03), Gate(0.01, 0.0)
+LEFT, EXACT = Gate(0.06, 0.06, is_share=False), Gate(0.0, 0.0)
+STABLE, FLOOD = Gate(inf, 0.05, is_share=False), Gate(0.05, 0.05)
+
+BROADCASTS, GRAPHS = 5, 20
+"""Broadcasts per mean of the last hop, and random graphs per baseline value."""
+
+JITTER_S = 2.0
+"""Seconds over which the concurrent joins of half of all nodes are spread. In the paper
+nodes join one by one; if a thousand join within 0.1 s, their random walks end at each
+other, and clustering is many times that of a random graph."""
+
+
+def rows(
+    variant: str | None = None,
+    sites: int | Sequence[int] | None = None,
+    share: float | Sequence[float] | None = None,
+    runs: int | None = None,
+    seed: int = 1,
+) -> Iterator[Row]:
+    """Run the experiments, yielding one row per quantity as soon as it is measured.
+
+    By default all `VARIANTS` run. `sites` is the number of nodes: by default 10,000 for
+    the overlay's shape (some minutes per run) and 1,000 for the rest. `share` is the
+    fraction of nodes that fail, for ``survival`` and ``unrepaired``. `runs` is the
+    number of runs per value, at least 2, and `seed` that of the first.
+    """
+    return measured(VARIANTS, variant, runs, seed, sites=sites, share=share)
+
+
+def overlay(asked: Asked) -> Iterator[Row]:
+    """Yield the shape of a HyParView overlay, and the hop count of a flood in it."""
+    for n in asked.sites or (NODES,):
+        seeds = asked.seeds(2)
+        found = [_shape_and_hops(seed, n) for seed in seeds]
+        degree = HyParView.Config().active
+        ideal = [_ideal(seed, n, degree) for seed in seeds]
+        paper = n == NODES
+        path, clustering = (fmean(one[i] for one in ideal) for i in (0, 1))
+        what, source = f"HyParView, {n:,} nodes", LEITAO if paper else IDEAL
+        target = PATH if paper else path
+        yield row(what, "path", [one[0].path for one in found], target, source, CLOSE)
+        near = CLUSTERING if paper else clustering
+        yield row(
+            what, "clustering", [one[0].clustering for one in found], near, source
+        )
+        hops = LAST_HOP if paper else None
+        yield row(what, "last hop", [one[1] for one in found], hops, source)
+        yield row(what, "degree", [one[0].degree for one in found], float(degree))
+
+
+def survival(asked: Asked) -> Iterator[Row]:
+    """Yield the share of survivors reached after a mass failure and one repair."""
+    for n in asked.sites or (FEWER,):
+        for share in asked.share or SHARES:
+            found = [
+                experiments.mass_failure(seed, share, n)["reached"]
+                for seed in asked.seeds(3)
+            ]
+            what = f"HyParView, {n:,} nodes, {share:.0%} killed, repaired once"
+            yield row(what, "survivors reached", found, 1.0, LEITAO, REACHED)
+
+
+def unrepaired(asked: Asked) -> Iterator[Row]:
+    """Yield the share of survivors in the largest component, without repair."""
+    for n in asked.sites or (FEWER,):
+        for share in asked.share or SHARES:
+            found = [
+                experiments.mass_failure(seed, share, n, repair=False, broadcasts=1)
+                for seed in asked.seeds(3)
+            ]
+            law, source = UNREPAIRED.get(share), "independent re-run"
+            if n != NODES or law is None:
+                law = fmean(_giant(number, n, share) for number in range(GRAPHS))
+                source = IDEAL
+            what = f"HyParView, {n:,} nodes, {share:.0%} killed, no repair"
+            largest = [one["largest"] for one in found]
+            yield row(what, "largest part", largest, law, source, LEFT)
+
+
+def tree(asked: Asked) -> Iterator[Row]:
+    """Yield the cost of Plumtree's first broadcast, and of those on its stable tree."""
+    for n in asked.sites or (FEWER,):
+        grown = [experiments.tree_growth(seed, n) for seed in asked.seeds(3)]
+        what = f"Plumtree, {n:,} nodes"
+        exact = [one[0]["payloads"] / one[0]["flood"] for one in grown]
+        yield row(what, "first, of a flood", exact, 1.0, "2E - n + 1", EXACT)
+        first = [one[0]["redundancy"] for one in grown]
+        flood = HyParView.Config().active - 2.0
+        yield row(what, "first, redundancy", first, flood, "degree - 2", FLOOD)
+        stable = [fmean(one["redundancy"] for one in run[4:]) for run in grown]
+        yield row(what, "stable, redundancy", stable, 0.0, LEITAO, STABLE)
+
+
+def cyclon(asked: Asked) -> Iterator[Row]:
+    """Yield the shape of a Cyclon overlay; the paper's is remembered, so no gate."""
+    for n in asked.sites or (FEWER,):
+        found = [
+            experiments.shape(seed, n, "cyclon", sources=50, view=35)
+            for seed in asked.seeds(2)
+        ]
+        what = f"Cyclon, {n:,} nodes, views of 35"
+        for name in ("path", "clustering", "in_degree_mean", "in_degree_deviation"):
+            published = CYCLON.get(name) if n == NODES else None
+            source = LEITAO if published else ""
+            yield row(what, name, [one[name] for one in found], published, source)
+
+
+def _shape_and_hops(seed: int, n: int) -> tuple[views.Shape, float]:
+    rng = seeded(seed, "experiment")
+    with experiments.overlay(seed, n, join_jitter_s=JITTER_S) as cluster:
+        shape = views.shape(cluster.snapshot(), sources=100)
+        hops = []
+        for _ in range(BROADCASTS):
+            number = cluster[rng.randrange(n)].broadcast(b"how far?")
+            cluster.advance(3.0)
+            hops.append(views.delivery(cluster.trace, number).last_hop)
+    return shape, fmean(hops)
+
+
+def _graph(seed: int, n: int, degree: int) -> nx.Graph[str]:
+    most = min(degree, n - 1)
+    most -= n * most % 2  # the sum of degrees must be even
+    links = topologies.regular(n, most, seed)
+    return nx.Graph((str(a), str(b)) for a, b in links)
+
+
+def _ideal(seed: int, n: int, degree: int) -> tuple[float, float]:
+    graph = _graph(seed, n, degree)
+    return views.path_length(graph, 100), nx.average_clustering(graph)
+
+
+def _giant(seed: int, n: int, share: float) -> float:
+    """Return the largest component's share of a regular graph after node failures."""
+    graph = _graph(seed, n, HyParView.Config().active)
+    gone = seeded(seed, "dead").sample(list(graph), round(share * n))
+    graph.remove_nodes_from(gone)
+    parts = [len(part) for part in nx.connected_components(graph)]
+    return max(parts, default=0) / max(1, len(graph))
+
+
+VARIANTS: Variants = {
+    "overlay": overlay,
+    "survival": survival,
+    "unrepaired": unrepaired,
+    "tree": tree,
+    "cyclon": cyclon,
+}

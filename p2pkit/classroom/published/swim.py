@@ -1,0 +1,238 @@
+"""Reproduction of the published results of SWIM, memberlist and Lifeguard.
+
+`rows` is what ``p2pkit bench swim`` prints. Each variant measures one quantity with a
+published value or a closed form, at any size, loss rate and number of helpers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from math import ceil, e, inf, log, log10
+from statistics import fmean
+from typing import Any
+
+from p2pkit.classroom.experiments import swim_experiments as swim
+from p2pkit.classroom.published import Asked, Gate, Row, Variants, measured, row
+from p2pkit.protocols.swim import SwimConfig
+from p2pkit.protocols.swim.beliefs import Suspicion
+from p2pkit.protocols.swim.dissemination import Queue, retransmits
+from p2pkit.protocols.swim.messages import Dead
+
+TENTH, FIFTH = Gate(0.1, 0.1), Gate(0.2, 0.2)
+EXACT, PERIOD = Gate(0.0, 0.0, grain=1e-6), Gate(1.0, 1.0, is_share=False)
+AT_MOST, AT_LEAST = Gate(inf, 0.0, is_share=False), Gate(0.0, inf, is_share=False)
+MEASURES = ("local_health", "confirmations", "buddy")
+
+PATIENT: dict[str, Any] = {"hearsay": True, "suspicion_mult": 5}
+"""The settings of the Lifeguard paper: alpha is 5, and beta is 6."""
+
+ALARMS, LEAST_PERIODS, MOST_PERIODS = 240, 60, 4000
+"""Target number of false alarms over all runs, and bounds on the periods per run: long
+enough that the unfinished probes of the last period are negligible."""
+
+NEVER_SEEN = 3.0
+"""The rule of three: an event unseen in n trials has p < 3 / n, at 95 % confidence."""
+
+PRESETS: dict[str, dict[str, float]] = {
+    "lan": {
+        "probe_s": 1.0, "answer_s": 0.5, "helpers": 3, "gossip_s": 0.2,
+        "gossip_nodes": 3, "push_pull_s": 30.0, "suspicion_mult": 4,
+        "suspicion_max_mult": 6, "retransmit_mult": 4,
+    },
+    "wan": {
+        "probe_s": 5.0, "answer_s": 3.0, "gossip_s": 0.5, "gossip_nodes": 4,
+        "push_pull_s": 60.0, "suspicion_mult": 6,
+    },
+}  # fmt: skip
+"""memberlist's LAN settings, and its WAN settings where they differ."""
+
+
+def rows(
+    variant: str | None = None,
+    sites: int | Sequence[int] | None = None,
+    k: int | Sequence[int] | None = None,
+    loss: float | Sequence[float] | None = None,
+    runs: int | None = None,
+    seed: int = 1,
+) -> Iterator[Row]:
+    """Run the experiments, yielding one row per quantity as soon as it is measured.
+
+    By default all `VARIANTS` run, with the published group sizes (`sites`). `k` is the
+    number of indirect probes, as in the paper, or of required ``confirmations``. `loss`
+    is the packet loss probability for ``false-alarms``. `runs` is the number of runs
+    per value (crashes, for detection times), at least 2; `seed` is that of the first.
+    """
+    return measured(VARIANTS, variant, runs, seed, sites=sites, k=k, loss=loss)
+
+
+def first_detection(asked: Asked) -> Iterator[Row]:
+    """Yield the periods until a crash is first detected, against the closed form."""
+    deaths = asked.runs or 400
+    for n in asked.sites or (8, 32, 128, 256):
+        law = 1 / (1 - (1 - 1 / (n - 1)) ** (n - 1)) if n > 2 else 1.0
+        waited = swim.first_detection(n, deaths, asked.seed)
+        what = f"first detection, {n} members, {deaths} deaths"
+        source = "1 / (1 - (1 - 1/(n-1))^(n-1)), to e / (e - 1) = 1.582"
+        yield row(what, "periods", waited, law, source, TENTH)
+
+
+def in_turn(asked: Asked) -> Iterator[Row]:
+    """Yield the worst-case detection time of round-robin probing."""
+    deaths = asked.runs or 200
+    for n in asked.sites or (8, 32):
+        waited = swim.first_detection(n, deaths, asked.seed, round_robin=True)
+        what = f"first detection in turn, {n} members, {deaths} deaths"
+        bound, source = float(2 * n - 1), "2n - 1 (Das et al. 2002)"
+        yield row(what, "most periods", [max(waited)], bound, source, AT_MOST)
+        law = e / (e - 1)
+        yield row(what, "periods", waited, law, "e / (e - 1) at random")
+
+
+def false_alarms(asked: Asked) -> Iterator[Row]:
+    """Yield the false positive rate, against the paper's closed form."""
+    for n in asked.sites or (32,):
+        for loss in asked.loss or (0.05, 0.10):
+            for k in asked.k or (0, 1, 3):
+                yield _false_alarms(n, loss, k, asked.seeds(4))
+
+
+def _false_alarms(n: int, loss: float, k: int, seeds: range) -> Row:
+    law = swim.expected_false_alarms(loss, k)
+    scale = e / (e - 1)
+    wanted = ceil(ALARMS / (len(seeds) * n * law / scale)) if law else MOST_PERIODS
+    periods = max(LEAST_PERIODS, min(wanted, MOST_PERIODS))
+    found = [swim.false_alarms(n, loss, k, periods, seed) for seed in seeds]
+    what = f"false alarms, {n} members, loss {loss:g}, K = {k}, {periods} periods"
+    source = "(1 - q^2)(1 - q^4)^K e/(e-1)"
+    least = NEVER_SEEN / (n * periods * len(seeds)) * scale
+    return row(what, "per member and period", found, law, source, FIFTH, least)
+
+
+def load(asked: Asked) -> Iterator[Row]:
+    """Yield the message load per member, and its growth with the group size."""
+    sizes = asked.sites or (8, 32, 128)
+    sent = {n: [swim.load(n, 30, seed) for seed in asked.seeds(3)] for n in sizes}
+    for n, found in sent.items():
+        what = f"load without failures, {n} members"
+        yield row(what, "messages a period", found, 2.0, "2 to 3 (Das et al. 2002)")
+    if len(sizes) > 1:
+        growths = [
+            many / few - 1
+            for few, many in zip(sent[min(sizes)], sent[max(sizes)], strict=True)
+        ]
+        what = f"load without failures, {min(sizes)} to {max(sizes)} members"
+        gate = Gate(0.05, 0.05, is_share=False)
+        yield row(what, "growth", growths, 0.0, "none (Das et al. 2002)", gate)
+
+
+def suspicion(asked: Asked) -> Iterator[Row]:
+    """Yield how long a suspicion lasts before a member is declared dead."""
+    config = SwimConfig()
+    for n in asked.sites or (3, 10, 100):
+        deaths = [swim.death(n, seed, **swim.PAPER) for seed in asked.seeds(3)]
+        lasted = [one["dead_s"] - one["suspected_s"] for one in deaths]
+        law = config.suspicion_mult * max(1.0, log10(n)) * config.probe_s
+        source = "mult * max(1, log10 n) * period (memberlist)"
+        yield row(f"suspicion, {n} members", "seconds", lasted, law, source, PERIOD)
+
+
+def confirmations(asked: Asked) -> Iterator[Row]:
+    """Yield how Lifeguard's suspicion timeout shrinks with each confirmation."""
+    for needed in asked.k or (2, 3):
+        config = SwimConfig(suspicion_mult=needed + 2)
+        least_s = (needed + 2) * config.probe_s
+        most_s = least_s * config.suspicion_max_mult
+        for confirmed in range(needed + 1):
+            law = most_s - (most_s - least_s) * log(confirmed + 1) / log(needed + 1)
+            lasted = [_lasted_s(config, confirmed, asked.seed)]
+            what = f"suspicion, {confirmed} of {needed} confirmations, 10 members"
+            source = "max - (max - min) ln(C + 1) / ln(K + 1) (Lifeguard)"
+            yield row(what, "seconds", lasted, law, source, EXACT)
+
+
+def _lasted_s(config: SwimConfig, confirmed: int, seed: int) -> float:
+    """Return how long a suspicion lasts after `confirmed` immediate confirmations."""
+    group, ended = swim.Group(2, seed), []
+    ctx = group.nodes[0].protocol.ctx
+    one = Suspicion(ctx, config, 10, "first", lambda: ended.append(ctx.now()))
+    for number in range(confirmed):
+        one.confirm(f"other {number}")
+    group.advance(2 * one.most_s)
+    (ended_s,) = ended
+    lasted_s: float = ended_s - one.began_s
+    return lasted_s
+
+
+def copies(asked: Asked) -> Iterator[Row]:
+    """Yield how many times a member retransmits an update before dropping it."""
+    mult = SwimConfig().retransmit_mult
+    for n in asked.sites or (9, 10, 99, 100):
+        queue, sent = Queue(), 0
+        queue.put(Dead(1, "gone", "other"))
+        while queue.take(1400, retransmits(mult, n)):
+            sent += 1
+        law = float(mult * ceil(log10(n + 1)))
+        source = "mult * ceil(log10(n + 1)) (memberlist)"
+        yield row(f"dissemination, {n} members", "copies", [sent], law, source, EXACT)
+
+
+def spread(asked: Asked) -> Iterator[Row]:
+    """Yield the share that learns of a crash if updates only piggyback on probes.
+
+    memberlist uses log10 where the paper uses ln, so its retransmit multiplier
+    corresponds to a lambda of multiplier / ln 10.
+    """
+    lam = SwimConfig().retransmit_mult / log(10)
+    for n in asked.sites or (64,):
+        shares = [
+            swim.death(n, seed, **(swim.PAPER | {"gossip_s": 0.0}))["share"]
+            for seed in asked.seeds(5)
+        ]
+        law, source = 1 - n ** -(2 * lam - 2), "all but n^-(2 lambda - 2)"
+        what = f"dissemination on probes alone, {n} members"
+        yield row(what, "share that hears", shares, law, source, AT_LEAST)
+
+
+def presets(asked: Asked) -> Iterator[Row]:
+    """Yield our presets beside memberlist's settings of the same name."""
+    for name, published in PRESETS.items():
+        ours = getattr(SwimConfig, name)()
+        for field, value in published.items():
+            found = [float(getattr(ours, field))]
+            yield row(f"{name} preset", field, found, value, "memberlist", EXACT)
+
+
+def lifeguard(asked: Asked) -> Iterator[Row]:
+    """Yield the false positives caused by slow members, with and without Lifeguard."""
+    seeds, without = asked.seeds(10), dict.fromkeys(MEASURES, False)
+    for n in asked.sites or (32,):
+        slow = max(1, n // 8)
+        found = [
+            [
+                float(swim.slow_members(n, slow, seed, **PATIENT, **off)["false"])
+                for seed in seeds
+            ]
+            for off in (without, {})
+        ]
+        what = f"Lifeguard, {n} members, {slow} slow, {len(seeds)} runs"
+        yield row(what, "false deaths without", found[0])
+        yield row(what, "false deaths with it", found[1])
+        usual = max(fmean(found[0]), 1 / len(seeds))
+        remains = [one / usual for one in found[1]]
+        gate = Gate(inf, 0.08, is_share=False)
+        source = "> 50 times fewer (Lifeguard 2018); a tenth passes"
+        yield row(what, "share that remains", remains, 0.02, source, gate)
+
+
+VARIANTS: Variants = {
+    "first-detection": first_detection,
+    "in-turn": in_turn,
+    "false-alarms": false_alarms,
+    "load": load,
+    "suspicion": suspicion,
+    "confirmations": confirmations,
+    "copies": copies,
+    "spread": spread,
+    "presets": presets,
+    "lifeguard": lifeguard,
+}

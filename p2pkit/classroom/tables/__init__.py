@@ -1,1 +1,0 @@
-"""Reproductions of published results, with one module per protocol family."""

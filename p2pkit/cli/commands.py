@@ -1,0 +1,298 @@
+"""The kit's commands: their options and help. Each imports its module when it runs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Annotated, Any, get_args
+
+import typer
+
+from p2pkit._addons import LINKS, NODE_OPTIONS
+from p2pkit.cli.guard import fail, guarded, loaded
+from p2pkit.cli.options import ADDRESS, Bootstrap, Outside, ProtocolName, parsed_with
+
+Settings = Annotated[
+    list[str] | None,
+    typer.Option("--set", metavar="NAME=VALUE", help="A protocol setting; repeatable."),
+]
+BucketSize = Annotated[
+    int | None, typer.Option("--k", min=1, help="Short for --set k=K.")
+]
+Ports = Annotated[
+    list[int] | None,
+    typer.Option(
+        min=1, max=65_535, help="Capture this port of a running program; repeatable."
+    ),
+]
+Out = Annotated[
+    Path | None,
+    typer.Option(metavar="FILE", help="Output file. Default: PROTOCOL.pcapng."),
+]
+CaptureSeconds = Annotated[
+    float | None,
+    typer.Option(
+        min=0,
+        help="Stop after this many seconds. Default: after the call, or at Ctrl-C.",
+    ),
+]
+Strict = Annotated[
+    bool, typer.Option("--strict", help="Fail if the capture missed packets.")
+]
+Overwrite = Annotated[
+    bool, typer.Option("--overwrite", help="Replace an existing output file.")
+]
+
+
+@parsed_with(allow_interspersed_args=False)
+@guarded
+def rack(
+    program: Annotated[
+        list[str], typer.Argument(help="The command to run, such as: python mine.py")
+    ],
+    machines: Annotated[
+        int,
+        typer.Option(min=1, max=32, help="Number of namespaces, each with a worker."),
+    ] = 4,
+) -> None:
+    """Run a program with Dask workers in network namespaces.
+
+    DaskLauncher() finds the workers. Requires Linux, but not root.
+    """
+    from p2pkit.cluster.machines.rack import run_beside
+
+    run_beside(machines, program)
+
+
+@guarded
+def demo(
+    protocol: ProtocolName = "kademlia",
+    nodes: Annotated[
+        int | None,
+        typer.Option(
+            min=1,
+            max=2000,
+            help="Number of nodes. Default: set by the protocol's scene.",
+        ),
+    ] = None,
+    processes: Annotated[
+        int, typer.Option(min=1, max=64, help="Number of host processes.")
+    ] = 2,
+    seed: Annotated[int, typer.Option(help="The random seed.")] = 7,
+    seconds: Annotated[
+        float | None,
+        typer.Option(min=0, help="Stop after this many seconds. Default: at Ctrl-C."),
+    ] = None,
+    browser: Annotated[
+        bool,
+        typer.Option("--browser/--no-browser", help="Open the live view in a browser."),
+    ] = True,
+    virtual: Annotated[
+        bool, typer.Option("--virtual", help="Use virtual time, which can be rewound.")
+    ] = False,
+) -> None:
+    """Watch a protocol at work in the browser.
+
+    The scene "eclipse" lets you attack a Kademlia network and switch its defenses.
+
+    With --seconds, the last line is JSON: the operations that completed and failed,
+    and the nodes that crashed.
+    """
+    from p2pkit.cli.demo import run_demo
+
+    run_demo(
+        protocol, nodes, processes, seed, seconds, browser=browser, virtual=virtual
+    )
+
+
+@guarded
+def node(
+    protocol: ProtocolName,
+    listen: Annotated[
+        str, typer.Option(metavar="HOST:PORT", help="Address to listen on.")
+    ],
+    bootstrap: Bootstrap = None,
+    node_id: Annotated[
+        str | None,
+        typer.Option("--id", metavar="HEX", help="Node id. Default: random."),
+    ] = None,
+    k: BucketSize = None,
+    settings: Settings = None,
+    seed: Annotated[
+        int | None, typer.Option(help="The random seed. Default: random.")
+    ] = None,
+    share: Annotated[
+        list[Path] | None,
+        typer.Option(metavar="PATH", help="The file or folder to share."),
+    ] = None,
+    http: Annotated[
+        str | None,
+        typer.Option(
+            metavar="HOST:PORT",
+            help="Address to serve HTTP on, for a player, pip or apt.",
+        ),
+    ] = None,
+    state: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FOLDER", help="Folder for the state that survives a restart."
+        ),
+    ] = None,
+    allow_outside: Outside = False,
+    **registered: Any,
+) -> None:
+    """Run one node in the foreground, printing each event as JSON.
+
+    The first line is "ready", once the node listens. Stop it with SIGINT or SIGTERM.
+    """
+    from p2pkit.cli.node import NodePlan, run_node
+
+    plan = NodePlan.of(protocol, listen, bootstrap, settings, k, allow_outside)
+    for name, declared in loaded(NODE_OPTIONS).items():
+        if ADDRESS in (getattr(one, "metavar", "") for one in get_args(declared)):
+            registered[name] = plan.address(registered[name])
+    options = {"share": share, "http": plan.address(http), "state": state}
+    run_node(plan, node_id, seed, **options, **registered)
+
+
+@guarded
+def get(
+    what: Annotated[str, typer.Argument(help="The link, or the file that holds it.")],
+    into: Annotated[Path, typer.Option(metavar="FOLDER", help="Destination folder.")],
+    peer: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="ADDRESS",
+            help="A peer to download from, as HOST:PORT or a multiaddress; repeatable.",
+        ),
+    ] = None,
+    bootstrap: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--bootstrap",
+            "-b",
+            metavar="HOST:PORT",
+            help="A DHT node or eDonkey server to find peers through.",
+        ),
+    ] = None,
+    allow_outside: Outside = False,
+) -> None:
+    """Download files by a link, such as a magnet link or a CID.
+
+    Existing data is verified and kept, so the same command resumes a download.
+    """
+    handlers = sorted(loaded(LINKS).values(), key=lambda one: one.is_fallback)
+    handler = next((one for one in handlers if one.accepts(what)), None)
+    if handler is None:
+        kinds = "; ".join(one.kinds for one in handlers)
+        remedy = f"give {kinds}" if kinds else "install one, such as BitTorrent"
+        fail(f"no add-on downloads {what!r}: {remedy}")
+    from p2pkit.protocols.registry import load
+
+    download = load(handler.download, f"the downloader of {handler.kinds}")
+    download(what, into, peer or (), bootstrap or (), outside=allow_outside)
+
+
+@parsed_with(ignore_unknown_options=True)
+@guarded
+def call(
+    protocol: ProtocolName,
+    verb: Annotated[
+        str, typer.Argument(help="The method to call, such as put, get or lookup.")
+    ],
+    args: Annotated[
+        list[str] | None,
+        typer.Argument(help="Its arguments: keys in hex; bytes as text or hex:..."),
+    ] = None,
+    bootstrap: Bootstrap = None,
+    listen: Annotated[
+        str | None,
+        typer.Option(
+            metavar="HOST:PORT", help="Address to listen on. Default: any free port."
+        ),
+    ] = None,
+    timeout: Annotated[float, typer.Option(help="Timeout in seconds.")] = 30,
+    stay: Annotated[
+        float,
+        typer.Option(
+            min=0,
+            help="Seconds to stay after the call, so that its messages can spread.",
+        ),
+    ] = 0,
+    k: BucketSize = None,
+    settings: Settings = None,
+    allow_outside: Outside = False,
+) -> None:
+    """Join an overlay, call one method, and print the result as JSON."""
+    from p2pkit.cli.node import NodePlan, run_call
+
+    plan = NodePlan.of(protocol, listen, bootstrap, settings, k, allow_outside)
+    run_call(plan, verb, args or [], timeout, stay_s=stay)
+
+
+@parsed_with(ignore_unknown_options=True)
+@guarded
+def capture(
+    context: typer.Context,
+    protocol: Annotated[
+        str | None,
+        typer.Argument(help="A protocol such as kademlia, or FILE.py:Class."),
+    ] = None,
+    verb: Annotated[
+        str | None, typer.Argument(help="A method to call on one node, such as put.")
+    ] = None,
+    args: Annotated[
+        list[str] | None, typer.Argument(help="Its arguments, as for p2pkit call.")
+    ] = None,
+    port: Ports = None,
+    out: Out = None,
+    seconds: CaptureSeconds = None,
+    nodes: Annotated[int, typer.Option(min=2, max=2000, help="Number of nodes.")] = 16,
+    processes: Annotated[
+        int, typer.Option(min=1, max=64, help="Number of host processes.")
+    ] = 2,
+    network: Annotated[
+        str,
+        typer.Option(help="host, or private: a network namespace that needs no root."),
+    ] = "host",
+    source: Annotated[
+        str, typer.Option(help="Capture method: auto, ring, dumpcap or tap.")
+    ] = "auto",
+    seed: Annotated[int, typer.Option(help="The random seed.")] = 7,
+    strict: Strict = False,
+    overwrite: Overwrite = False,
+) -> None:
+    """Capture the packets of a new cluster or a running program.
+
+    Writes pcapng. Prints the capture method, how many packets the kernel saw and
+    dropped, and how many the nodes sent and received.
+    """
+    from p2pkit.cli import capture as it
+
+    it.require_one(protocol, port or ())
+    if protocol is None:
+        it.refuse_with_ports(_given(context, it.OF_CLUSTERS))
+        it.capture_running(port or (), source, seconds, out, overwrite=overwrite)
+        return
+    plan = it.ClusterPlan(
+        protocol, nodes, processes, network, source, seed, strict, overwrite
+    )
+    it.capture_cluster(plan, verb, args or (), seconds, out)
+
+
+@guarded
+def doctor(
+    as_json: Annotated[
+        bool, typer.Option("--json", help="Print one line of JSON.")
+    ] = False,
+) -> None:
+    """Check which features work here, and how to enable the others."""
+    from p2pkit.cli.doctor import run_doctor
+
+    run_doctor(as_json=as_json)
+
+
+def _given(context: typer.Context, options: Iterable[str]) -> list[str]:
+    """Return those of the options that were given on the command line."""
+    sources = {one: context.get_parameter_source(one) for one in options}
+    return [one for one, at in sources.items() if at and at.name == "COMMANDLINE"]

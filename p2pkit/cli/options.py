@@ -1,0 +1,41 @@
+"""Options that several commands share, also those of add-ons."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Annotated, Any, TypeVar
+
+import typer
+
+F = TypeVar("F", bound=Callable[..., None])
+
+ADDRESS = "HOST:PORT"
+"""The metavar of an option of ``p2pkit node`` that a service gets as an address."""
+
+ProtocolName = Annotated[
+    str,
+    typer.Argument(help="A protocol such as kademlia, or FILE.py:Class for your own."),
+]
+Bootstrap = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--bootstrap",
+        "-b",
+        metavar="HOST:PORT",
+        help="A node to join through; repeatable.",
+    ),
+]
+Outside = Annotated[
+    bool,
+    typer.Option("--allow-outside", help="Allow traffic to and from other machines."),
+]
+
+
+def parsed_with(**context_settings: Any) -> Callable[[F], F]:
+    """Return a decorator that sets how a command's arguments are parsed."""
+
+    def decorate(command: F) -> F:
+        vars(command)["context_settings"] = context_settings
+        return command
+
+    return decorate

@@ -1,0 +1,8 @@
+"""What a cluster must know of nodes that are external programs, not protocols."""
+
+NO_CLOCK = "an external server reads the machine's clock: leave out the clock fault"
+
+
+def is_external(protocol_class: object) -> bool:
+    """Return whether a class runs an external program, as `harness.Server` does."""
+    return getattr(protocol_class, "is_external", False) is True

@@ -1,0 +1,62 @@
+from . import evidence
+from .aiming import Aim
+from .checkers import (
+    Call,
+    Model,
+    Register,
+    budget,
+    converges,
+    last_write,
+    linearizable,
+    monotonic_reads,
+    read_your_writes,
+)
+from .mock import OneNode, Said, listed
+from .run import (
+    Entry,
+    Journal,
+    Run,
+    empty_run,
+    play,
+    play_on_sockets,
+    play_whole,
+    require_whole,
+    same_again,
+    shown,
+)
+from .scenario import Act, Cut, Fate, NodeAt, ProtocolSpec, Scenario, seed_of, seeds_of
+from .search import Nemesis
+from .servers.server import Server
+from .subject import LocalSubject, NotWritten, StudentError, Subject, plain
+from .trial import Broken, Case, Chaos, Inconclusive, Step, Trial, zipf
+from .verdict import (
+    Bands,
+    Chart,
+    Curve,
+    Exchange,
+    Finding,
+    Overlay,
+    Picture,
+    Rate,
+    Verdict,
+    apart,
+    ask,
+    fewest,
+    mean_interval,
+    ramp,
+    share_of,
+    try_often,
+    wilson,
+)
+
+__all__ = [
+    "Act", "Aim", "Bands", "Broken", "Call", "Case", "Chaos", "Chart", "Curve", "Cut",
+    "Entry", "Exchange", "Fate", "Finding", "Inconclusive", "Journal", "LocalSubject",
+    "Model", "Nemesis", "NodeAt", "NotWritten", "OneNode", "Overlay", "Picture",
+    "ProtocolSpec", "Rate", "Register", "Run", "Said", "Scenario", "Server", "Step",
+    "StudentError", "Subject", "Trial", "Verdict", "apart", "ask", "budget",
+    "converges", "empty_run", "evidence", "fewest", "last_write", "linearizable",
+    "listed", "mean_interval", "monotonic_reads", "plain", "play", "play_on_sockets",
+    "play_whole", "ramp", "read_your_writes", "require_whole", "same_again", "seed_of",
+    "seeds_of", "share_of", "shown", "try_often", "wilson", "zipf",
+]  # fmt: skip

@@ -1,0 +1,18 @@
+"""History checkers: registers, eventually consistent objects, logs, transactions."""
+
+from p2pkit.observe.history import (
+    Call,
+    Model,
+    Register,
+    budget,
+    converges,
+    last_write,
+    linearizable,
+    monotonic_reads,
+    read_your_writes,
+)
+
+__all__ = [
+    "Call", "Model", "Register", "budget", "converges", "last_write", "linearizable",
+    "monotonic_reads", "read_your_writes",
+]  # fmt: skip

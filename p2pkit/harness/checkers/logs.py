@@ -1,0 +1,236 @@
+"""The checker of Kafka-style logs: append-only, with offsets that may have gaps.
+
+The calls are ``send(key, msg) -> offset``, with messages that are unique per key;
+``poll({key: offset}) -> {key: [[offset, msg], ...]}``; ``commit_offsets({key:
+offset})``; and ``list_committed_offsets(keys) -> {key: offset}``.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Hashable, Iterator, Sequence
+from itertools import chain, pairwise
+from typing import Any
+
+from p2pkit.core import brief
+from p2pkit.harness.checkers.eventual import succeeded, violation
+from p2pkit.observe.calls import Call
+from p2pkit.observe.models import Key
+from p2pkit.observe.values import frozen
+from p2pkit.observe.verdict import Verdict
+
+CLAIM = "no message is lost, duplicated, skipped or reordered"
+
+Anomalies = Iterator[tuple[str, *tuple[Call, ...]]]
+"""Each is a description, and the calls that show it."""
+
+
+def logs_are_consistent(
+    calls: Sequence[Call], client: Key, settled_s: float
+) -> Verdict:
+    """Check the logs; `client` maps a call to the client that made it.
+
+    The *final* calls begin at `settled_s` or later. Those of each node are expected to
+    poll every log from its beginning to its end, and to list committed offsets.
+    """
+    logs = _Logs(calls)
+    anomalies = chain(
+        logs.conflicts, logs.unsent(), logs.disorder(client), logs.overcommitted()
+    )
+    if found := next(anomalies, None):
+        return violation(CLAIM, 0, 1, *found)
+    final = [one for one in calls if one.began_s >= settled_s]
+    verdict = _delivered(logs.sends, [one for one in final if one.verb == "poll"])
+    return _with_commits(verdict, calls, settled_s) if verdict else verdict
+
+
+def _delivered(sends: Sequence[Call], polls: Sequence[Call]) -> Verdict:
+    """Check that the final polls of every node return each acknowledged message.
+
+    Polls need not be recent, so a message is lost only if all nodes lack it. If only
+    some do, they may be late, and the verdict is inconclusive.
+    """
+    if not sends or not polls:
+        reason = "There was no final poll." if sends else "No send succeeded."
+        return Verdict(CLAIM, 0, 0, reason)
+    last = {one.node: one for one in polls}
+    having: dict[tuple[str, int], set[int]] = defaultdict(set)  # nodes, by message
+    asked: dict[tuple[int, str], Call] = {}  # the last poll, by node and key
+    for poll in succeeded(polls, "poll"):
+        asked |= {(poll.node, key): poll for key in poll.args[0]}
+        for key, pairs in poll.result.items():
+            for offset, _ in pairs or ():
+                having[key, offset].add(poll.node)
+    lost, doubts = [], []
+    for send in sends:
+        key = send.args[0]
+        lacking = [one for one in last if one not in having[key, send.result]]
+        tries = [asked[one, key] for one in lacking if (one, key) in asked]
+        empty = [one for one in tries if not one.result.get(key)]
+        if len(empty) == len(last):
+            lost.append((send, empty[0]))
+        elif lacking:
+            doubts.append((send, empty[0] if empty else last[lacking[0]], bool(empty)))
+    if lost:
+        send, poll = lost[0]
+        what = f"Lost write: in the end no node returns {_place(send)}:"
+        return violation(CLAIM, len(sends) - len(lost), len(sends), what, send, poll)
+    if not doubts:
+        return Verdict(CLAIM, len(sends), len(sends))
+    send, poll, is_empty = doubts[0]
+    what = f"The final polls of a node did not get to {_place(send)}:"
+    if is_empty:
+        what = (
+            f"{len(doubts):,} of {len(sends):,} messages are missing on some nodes, "
+            "which have lost them, never get them, or need a longer recovery time. "
+            f"The first is {_place(send)}:"
+        )
+    return Verdict(CLAIM, 0, 0, f"{what}\n  {send}\n  {poll}")
+
+
+def _place(send: Call) -> str:
+    return f"offset {send.result} of {send.args[0]!r}"
+
+
+def _with_commits(verdict: Verdict, calls: Sequence[Call], settled_s: float) -> Verdict:
+    """Add to a verdict what the final listings show of the acknowledged commits.
+
+    A lower offset only makes a consumer read messages again, so it is no violation.
+    """
+    commits: dict[str, dict[int, Call]] = defaultdict(dict)  # by key and offset
+    for call in succeeded(calls, "commit_offsets"):
+        for key, offset in call.args[0].items():
+            if offset > 0:  # many nodes list 0 for a key without a commit
+                commits[key][offset] = call
+    listed = [
+        (key, call.result.get(key, 0), call)
+        for call in succeeded(calls, "list_committed_offsets")
+        for key in call.args[0]
+        if key in commits
+    ]
+    final = [one for one in listed if one[2].began_s >= settled_s]
+    behind = [one for one in final if one[1] < max(commits[one[0]])]
+    if not behind:
+        return verdict
+    key, _, call = behind[0]
+    proof = f"The first is of {key!r}:\n  {commits[key][max(commits[key])]}\n  {call}"
+    if all(offset < min(commits[key]) for key, offset, _ in listed):
+        what = "No node ever listed an offset that a client had committed."
+        return Verdict(CLAIM, 0, 0, f"{what} {proof}")
+    what = (
+        f"In the end {len(behind):,} of {len(final):,} listed offsets are missing or "
+        "below the highest commit. That is allowed, but consumers read messages again."
+    )
+    return Verdict(CLAIM, verdict.exact, verdict.total, f"{what} {proof}")
+
+
+class _Logs:
+    """What the sends and polls of a history reveal about each log."""
+
+    def __init__(self, calls: Sequence[Call]) -> None:
+        self.calls = calls
+        self.sends, self.polls = succeeded(calls, "send"), succeeded(calls, "poll")
+        # By key and offset: the message, and the first call that showed it
+        self.entries: dict[tuple[str, int], tuple[Hashable, Call]] = {}
+        self.places: dict[tuple[str, Hashable], int] = {}  # by key and message
+        self.conflicts: list[tuple[str, Call, Call]] = []
+        for send in self.sends:
+            self._note(send.args[0], send.result, send.args[1], send)
+        for poll in self.polls:
+            for key, pairs in poll.result.items():
+                for offset, message in pairs or ():  # Go's empty slice is null
+                    self._note(key, offset, message, poll)
+        self.offsets: dict[str, list[int]] = defaultdict(list)
+        for key, offset in sorted(self.entries):
+            self.offsets[key].append(offset)
+
+    def _note(self, key: str, offset: int, value: Any, call: Call) -> None:
+        message = frozen(value)
+        other, shown_by = self.entries.setdefault((key, offset), (message, call))
+        place = self.places.setdefault((key, message), offset)
+        if other != message:
+            what = (
+                f"Inconsistent offsets: offset {offset} of {key!r} holds both "
+                f"{brief(other)} and {brief(value)}:"
+            )
+            self.conflicts.append((what, shown_by, call))
+        elif place != offset:
+            what = (
+                f"Duplicate: message {brief(value)} of {key!r} is at the offsets "
+                f"{place} and {offset}:"
+            )
+            self.conflicts.append((what, self.entries[key, place][1], call))
+
+    def _between(self, key: str, after: float, before: int) -> int | None:
+        """Return the first known offset strictly between two others."""
+        offsets = self.offsets[key]
+        at = bisect_right(offsets, after)
+        return offsets[at] if at < len(offsets) and offsets[at] < before else None
+
+    def unsent(self) -> Anomalies:
+        """Find polled messages that were never sent, or whose send was refused."""
+        sends = {frozen(one.args): one for one in self.calls if one.verb == "send"}
+        for (key, _), (message, call) in self.entries.items():
+            send = sends.get((key, message))
+            if send is None:
+                yield f"No client sent the message {brief(message)} to {key!r}:", call
+            elif send.outcome == "failed":
+                yield "Aborted read: a poll returned a refused message:", send, call
+
+    def disorder(self, client: Key) -> Anomalies:
+        """Find a client's sends or polls that go backward, and polls that skip."""
+        sent: dict[Hashable, Call] = {}
+        for send in self.sends:
+            before = sent.get((client(send), send.args[0]))
+            if before is not None and before.result >= send.result:
+                yield "Nonmonotonic send: one client's offsets fell:", before, send
+            sent[client(send), send.args[0]] = send
+        latest: dict[Hashable, tuple[int, Call]] = {}
+        for poll in self.polls:
+            for key, pairs in poll.result.items():
+                seen = [(offset, poll) for offset, _ in pairs or ()]
+                last, start = latest.get((client(poll), key)), poll.args[0].get(key)
+                if last and start == last[0] + 1:  # it continues
+                    seen.insert(0, last)
+                yield from self._steps(key, seen)
+                if not seen:
+                    continue
+                latest[client(poll), key] = seen[-1]
+                first = seen[0][0]
+                if start is not None and (
+                    (skipped := self._between(key, start - 1, first)) is not None
+                ):
+                    what = (
+                        f"Poll skip: a poll of {key!r} from offset {start} begins at "
+                        f"{first}, but {skipped} holds a message:"
+                    )
+                    yield what, self.entries[key, skipped][1], poll
+
+    def _steps(self, key: str, seen: list[tuple[int, Call]]) -> Anomalies:
+        for (old, earlier), (new, later) in pairwise(seen):
+            polls = (later,) if earlier is later else (earlier, later)
+            step = f"in {key!r}, offset {new} follows {old}"
+            if new <= old:
+                yield f"Nonmonotonic poll: {step}:", *polls
+            elif (skipped := self._between(key, old, new)) is not None:
+                what = f"Poll skip: {step}, but {skipped} holds a message:"
+                yield what, self.entries[key, skipped][1], *polls
+
+    def overcommitted(self) -> Anomalies:
+        """Find committed offsets from which a new consumer would miss a message."""
+        commits: dict[str, list[tuple[float, int]]] = defaultdict(list)
+        for call in self.calls:
+            if call.verb == "commit_offsets":
+                for key, offset in call.args[0].items():
+                    commits[key].append((call.began_s, offset))
+        for call in succeeded(self.calls, "list_committed_offsets"):
+            for key, listed in call.result.items():
+                begun = (x for at_s, x in commits[key] if at_s <= call.ended_s)
+                missed = self._between(key, max(begun, default=-1), listed)
+                if missed is not None:
+                    what = (
+                        f"Offset {listed} of {key!r} is listed as committed, but no "
+                        f"client had committed {missed}, which holds a message:"
+                    )
+                    yield what, self.entries[key, missed][1], call

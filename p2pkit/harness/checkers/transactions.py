@@ -1,0 +1,329 @@
+"""The checker of transactions: anomalies, and cycles in their dependency graph.
+
+A call ``txn(steps) -> steps`` runs ``["r", key, value]`` and either ``["append", key,
+element]`` on lists or ``["w", key, value]`` on registers. Written values are unique per
+key. A list reveals the order of all its versions. A register does not, so its graph has
+only the orders that can be proved. For strict serializability a search for a serial
+order then decides; otherwise the verdict says that an anomaly can be missed.
+
+References
+----------
+A. Adya, "Weak consistency", MIT 1999 (the anomalies G0 to G2). K. Kingsbury and P.
+Alvaro, "Elle: inferring isolation anomalies from experimental observations", VLDB 2020.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Hashable, Iterator, Sequence
+from functools import partial
+from graphlib import CycleError, TopologicalSorter
+from itertools import pairwise, permutations
+from typing import Any
+
+from p2pkit.core import brief
+from p2pkit.harness.checkers.eventual import violation
+from p2pkit.observe.calls import Call
+from p2pkit.observe.linearize import Action, Undecided, intervals, search
+from p2pkit.observe.values import frozen
+from p2pkit.observe.verdict import Verdict
+
+UNCOMMITTED, COMMITTED, SNAPSHOT, SERIAL, STRICT = range(5)
+
+MODELS = {
+    "read-uncommitted": UNCOMMITTED,
+    "read-committed": COMMITTED,
+    "snapshot-isolation": SNAPSHOT,
+    "repeatable-read": SERIAL,  # they differ only in predicates, which do not occur
+    "serializable": SERIAL,
+    "strict-serializable": STRICT,
+    "strong-serializable": STRICT,
+}
+"""Consistency models by name; each level forbids all that the lower ones do."""
+
+REASONS = {
+    "ww": "{0} wrote key {2} before {1} did",
+    "wr": "{1} read what {0} wrote to key {2}",
+    "rw": "{0} read key {2} before {1} wrote it",
+    "rt": "{0} ended before {1} began",
+}
+
+MAX_CYCLE_STARTS = 20
+"""Maximum number of vertices from which a shorter cycle is sought."""
+
+MAX_SEARCHED = 20_000
+"""Maximum number of transactions for the search, whose memory grows quadratically."""
+
+Anomalies = Iterator[tuple[int, str, *tuple[int, ...]]]
+"""Each is the lowest level that forbids it, a description, and its transactions."""
+
+Vertex = tuple[int, str]
+"""A transaction's index and role: ``txn``, ``after rw`` (a copy) or ``end`` (reply)."""
+
+Graph = dict[Vertex, dict[Vertex, tuple[str, Any]]]
+"""For each edge, the kind of dependency and its key."""
+
+
+def isolated(calls: Sequence[Call], model: str) -> Verdict:
+    """Check that the ``txn`` calls satisfy one of `MODELS`.
+
+    Examples
+    --------
+    >>> steps = [["r", 1, None], ["w", 2, 1]], [["r", 2, None], ["w", 1, 1]]
+    >>> skew = [Call(0, "txn", (one,), 0.0, 1.0, "ok", one) for one in steps]
+    >>> isolated(skew, "serializable").outcome
+    'fails'
+    """
+    claim, level = f"the transactions are {model}", MODELS[model]
+    history = _Transactions([one for one in calls if one.verb == "txn"], level)
+    for forbidden_from, what, *numbers in history.anomalies():
+        if level >= forbidden_from:
+            proof = (history.calls[one] for one in numbers)
+            return violation(claim, 0, 1, what, *proof)
+    notes = ["Reads of 0 count as unwritten."] * history.has_zeros
+    if not history.is_list and level >= SNAPSHOT:
+        try:
+            if stuck := history.unexplained():
+                what = "No serial order explains the last of these transactions:"
+                return violation(claim, 0, 1, what, *stuck)
+        except Undecided:
+            notes.append(
+                "Only the provable orders of writes were checked, so an anomaly can "
+                "be missed; txn-list-append reveals them all."
+            )
+    if not history.is_shared:
+        return Verdict(claim, 0, 0, "No transaction read what another had written.")
+    done = sum(one.outcome == "ok" for one in history.calls)
+    return Verdict(claim, done, done, " ".join(notes))
+
+
+class _Transactions:
+    """The transactions of a history, identified by their index in `calls`."""
+
+    def __init__(self, calls: list[Call], level: int) -> None:
+        self.calls, self.level = calls, level
+        self.writer: dict[Any, dict[Hashable, int]] = defaultdict(dict)  # by key, value
+        self.final: dict[Any, dict[int, Hashable]] = defaultdict(dict)  # by key, writer
+        # Transaction, key, whether it is its first access to the key, and the value
+        self.reads: list[tuple[int, Any, bool, Any]] = []
+        self.edges: list[tuple[int, int, str, Any]] = []
+        self.is_shared = False  # whether any read what another wrote
+        self.has_zeros = False
+        self.is_list = any(
+            kind == "append" or isinstance(value, list)
+            for one in calls
+            for kind, _, value in (one.result if one.outcome == "ok" else one.args[0])
+        )
+        for number, call in enumerate(calls):
+            for kind, key, value in call.args[0]:
+                if kind != "r":
+                    self.writer[key][value], self.final[key][number] = number, value
+
+    def anomalies(self) -> Anomalies:
+        """Yield all anomalies, collecting edges for the final cycle check."""
+        for number, call in enumerate(self.calls):
+            if call.outcome == "ok":
+                yield from self._replay(number, call)
+        yield from self._sources()
+        if self.is_list:
+            yield from self._list_orders()
+        else:
+            self._register_orders()
+        for level in range(self.level + 1):  # report a cycle at its weakest level
+            if cycle := _cycle(graph := self._graph(level)):
+                yield level, *_described(graph, cycle)
+
+    def unexplained(self) -> list[Call]:
+        """Search for a serial order of register transactions that have no `anomalies`.
+
+        Returns a counterexample, or nothing; raises `Undecided` if it cannot decide.
+        The state is a bit mask of the reads whose value is the current one.
+        """
+        if self.level != STRICT or len(self.calls) > MAX_SEARCHED:
+            raise Undecided
+        # Masks of reads: by their transaction, their value's writer, and their key
+        own, enabled, of_key = (defaultdict[Any, int](int) for _ in range(3))
+        for at, (number, key, is_first, read) in enumerate(self.reads):
+            if is_first:
+                own[number] |= 1 << at
+                enabled[self.writer[key].get(read)] |= 1 << at
+                of_key[key] |= 1 << at
+
+        def apply(number: int, keys: list[Any], due: int) -> tuple[int, int] | None:
+            left = due ^ own[number]
+            if own[number] & left or any(left & of_key[one] for one in keys):
+                return None
+            return (after := left | enabled[number]), after
+
+        numbers = {id(call): at for at, call in enumerate(self.calls)}
+        actions = []
+        for one in intervals(self.calls):
+            number = numbers[id(one.call)]
+            keys = [key for kind, key, _ in one.call.args[0] if kind != "r"]
+            if one.call.outcome == "ok" or enabled[number]:
+                step = partial(apply, number, keys)
+                actions.append(Action(one, step, not keys, number))
+        return search(actions, enabled[None], enabled[None])
+
+    def _replay(self, number: int, call: Call) -> Anomalies:
+        """Collect a transaction's reads, and compare them with its own steps."""
+        asked, done = (
+            [frozen(one[:2] if one[0] == "r" else one) for one in steps]
+            for steps in (call.args[0], call.result)
+        )
+        if asked != done:
+            yield UNCOMMITTED, "The reply has other steps than the request:", number
+        known: dict[Any, Any] = {}  # each key's value as this transaction sees it
+        appended: dict[Any, tuple[Any, ...]] = defaultdict(tuple)
+        for kind, key, given in call.result:
+            if kind == "r" and self.is_list and not isinstance(given or [], list):
+                yield UNCOMMITTED, f"A read of key {key} returned no list:", number
+            value: Any = frozen(given or () if kind == "r" and self.is_list else given)
+            if value == 0 and 0 not in self.writer[key]:
+                value, self.has_zeros = None, True  # Go's value of a missing key
+            if kind == "append":
+                appended[key] += (value,)
+                continue
+            if kind == "r":
+                own = appended.pop(key, ())
+                self.reads.append((number, key, key not in known and not own, value))
+                if key in known:
+                    is_right = value == (known[key] + own if own else known[key])
+                else:
+                    is_right = not own or value[-len(own) :] == own
+                if not is_right:
+                    what = f"Internal: a read of key {key} contradicts an earlier step:"
+                    yield SNAPSHOT, what, number
+            known[key] = value
+
+    def _sources(self) -> Anomalies:
+        """Find the writer of each value that was read."""
+        updaters: dict[Hashable, int] = {}
+        for number, key, is_first, read in self.reads:
+            values = read if self.is_list else () if read is None else (read,)
+            if len(set(values)) < len(values):
+                yield UNCOMMITTED, f"Duplicate elements in key {key}:", number
+            for value in values:
+                if (writer := self.writer[key].get(value, -1)) < 0:
+                    what = f"No transaction wrote {brief(value)} to key {key}:"
+                    yield UNCOMMITTED, what, number
+                elif self.calls[writer].outcome == "failed":
+                    yield COMMITTED, f"G1a, aborted read of key {key}:", writer, number
+                self.is_shared |= writer != number
+            if values and (writer := self.writer[key][values[-1]]) != number:
+                self.edges.append((writer, number, "wr", key))
+                if self.final[key][writer] != values[-1]:
+                    what = f"G1b, intermediate read of key {key}:"
+                    yield COMMITTED, what, writer, number
+            elif values and is_first:
+                yield SNAPSHOT, f"A read of key {key} saw its own later write:", number
+            if is_first and number in self.final[key]:
+                other = updaters.setdefault((key, read), number)
+                if other != number:
+                    what = f"Lost update: both changed the same version of key {key}:"
+                    yield SNAPSHOT, what, other, number
+
+    def _list_orders(self) -> Anomalies:
+        """Order the appends to each key by its longest read."""
+        longest: dict[Any, tuple[int, Any]] = {}
+        for number, key, _, read in sorted(self.reads, key=lambda one: -len(one[3])):
+            other, order = longest.setdefault(key, (number, read))
+            if order[: len(read)] != read:
+                what = f"Incompatible order: two reads of key {key} diverge:"
+                yield COMMITTED, what, other, number
+        seen = {(key, value) for _, key, _, read in self.reads for value in read}
+        for key, (_, order) in longest.items():
+            writers = [self.writer[key][one] for one in order]
+            self.edges += [(a, b, "ww", key) for a, b in pairwise(writers)]
+            unread = (b for x, b in self.writer[key].items() if (key, x) not in seen)
+            self.edges += [(a, b, "ww", key) for b in unread for a in writers[-1:]]
+        for number, key, _, read in self.reads:
+            writer, order = self.writer[key], longest[key][1]
+            later = order[len(read) :][:1] or [x for x in writer if x not in order]
+            self.edges += [(number, writer[x], "rw", key) for x in later]
+
+    def _register_orders(self) -> None:
+        """Order versions: the initial one is first, and a write follows its read."""
+        later: dict[Hashable, list[int]] = defaultdict(list)  # by key and value
+        for key, final in self.final.items():
+            later[key, None] = list(final)
+            if self.level == STRICT:
+                for a, b in permutations(final, 2):
+                    if self.calls[a].ended_s < self.calls[b].began_s:
+                        later[key, final[a]].append(b)
+        firsts = [(x, key, read) for x, key, is_first, read in self.reads if is_first]
+        for number, key, read in firsts:
+            if read is not None and number in self.final[key]:
+                later[key, read].append(number)
+                self.edges.append((self.writer[key][read], number, "ww", key))
+        for number, key, read in firsts:
+            self.edges += [(number, one, "rw", key) for one in later[key, read]]
+
+    def _graph(self, level: int) -> Graph:
+        """Return the dependencies that must not form a cycle at a level."""
+        graph: Graph = defaultdict(dict)
+        kinds = ("ww", "wr", "rw")[: level + 1]
+        for a, b, kind, key in self.edges:
+            is_failed = "failed" in (self.calls[a].outcome, self.calls[b].outcome)
+            if kind not in kinds or a == b or is_failed:
+                continue
+            # Snapshot isolation allows a cycle with two adjacent rw edges.
+            is_copy = level == SNAPSHOT and kind == "rw"
+            to = b, "after rw" if is_copy else "txn"
+            graph[a, "txn"].setdefault(to, (kind, key))
+            if level == SNAPSHOT and not is_copy:
+                graph[a, "after rw"].setdefault(to, (kind, key))
+        if level == STRICT:  # a chain of completions stands for all real-time edges
+            numbers = {id(call): at for at, call in enumerate(self.calls)}
+            events = sorted(
+                (instant, (numbers[id(one.call)], what))
+                for one in intervals(self.calls)
+                for instant, what in ((one.begin, "begin"), (one.end, "end"))
+            )
+            last: Vertex = -1, "end"
+            for _, (number, what) in events:
+                to = number, "txn" if what == "begin" else "end"
+                graph[last].setdefault(to, ("rt", None))
+                if what == "end":
+                    graph[number, "txn"][last := to] = "rt", None
+        return graph
+
+
+def _cycle(graph: Graph) -> list[Vertex]:
+    """Return a short cycle, with its first vertex again at the end; else nothing."""
+    try:
+        TopologicalSorter(graph).prepare()
+    except CycleError as error:
+        starts = [one for one in error.args[1] if one[1] != "end"][:MAX_CYCLE_STARTS]
+        return min((_shortest_cycle(graph, one) for one in starts), key=len)
+    return []
+
+
+def _shortest_cycle(graph: Graph, start: Vertex) -> list[Vertex]:
+    """Search breadth-first, counting only transactions."""
+    parents: dict[Vertex, Vertex] = {}
+    queue = deque([start])
+    while start not in parents:
+        here = queue.popleft()
+        for there in graph[here]:
+            if there not in parents:
+                parents[there] = here
+                (queue.appendleft if there[1] == "end" else queue.append)(there)
+    path = [start, parents[start]]
+    while path[-1] != start:
+        path.append(parents[path[-1]])
+    return [one for one in reversed(path) if one[1] != "end"]
+
+
+def _described(graph: Graph, cycle: list[Vertex]) -> tuple[str, *tuple[int, ...]]:
+    edges = [graph[a].get(b, ("rt", None)) for a, b in pairwise(cycle)]
+    kinds = [kind for kind, _ in edges]
+    name = ("G1c" if "wr" in kinds else "G0", "G-single", "G2")[
+        min(2, kinds.count("rw"))
+    ]
+    reasons = (
+        REASONS[kind].format(f"T{at}", f"T{at % len(edges) + 1}", key)
+        for at, (kind, key) in enumerate(edges, 1)
+    )
+    what = f"{name}{'-realtime' * ('rt' in kinds)}, a cycle: {'; '.join(reasons)}."
+    return f"{what} From T1 on:", *(number for number, _ in cycle[:-1])

@@ -1,0 +1,1 @@
+"""The commands of the harness: ``test``, ``conform`` and ``maelstrom``."""

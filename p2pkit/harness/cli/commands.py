@@ -1,0 +1,92 @@
+"""The options and help of ``p2pkit test`` and ``p2pkit conform``."""
+
+from __future__ import annotations
+
+import os
+import sys
+from importlib import import_module
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from p2pkit.cli.guard import guarded
+
+
+@guarded
+def try_seeds(
+    file: Annotated[
+        Path, typer.Argument(help="A file that defines trials, or a protocol's name.")
+    ],
+    seeds: Annotated[
+        int | None,
+        typer.Option(
+            min=1,
+            help="Number of seeds to run. Default: 100; with a Nemesis, as many as "
+            "fit into 100 s, up to 10,000.",
+        ),
+    ] = None,
+    stop: Annotated[
+        bool | None,
+        typer.Option(
+            "--stop/--no-stop",
+            "-x",
+            help="Stop a trial at its first failing seed. Default: with a Nemesis.",
+            show_default=False,
+        ),
+    ] = None,
+    only: Annotated[
+        str | None, typer.Option(metavar="NAME", help="Run only this trial.")
+    ] = None,
+    again: Annotated[
+        Path | None,
+        typer.Option(metavar="PAGE", help="Replay the run of this report."),
+    ] = None,
+    twice: Annotated[
+        bool, typer.Option("--twice", help="Only check that runs are deterministic.")
+    ] = False,
+) -> None:
+    """Test a protocol in deterministic simulation, with faults.
+
+    A failing run is shrunk and saved as an HTML report in the current folder. The exit
+    status is 0 only if every seed holds, and 1 if one fails or is inconclusive.
+    """
+    _fix_hash_seed()
+    from p2pkit.harness.cli import trials
+
+    if again is not None:
+        trials.have_again(file, only, again)
+    elif twice:
+        trials.run_twice(file, only)
+    else:
+        trials.run_trials(file, seeds, only, stop)
+
+
+@guarded
+def conform(
+    protocol: Annotated[
+        str, typer.Argument(help="The protocol to check: kademlia, swim or gnutella.")
+    ],
+    address: Annotated[str, typer.Argument(metavar="HOST:PORT")],
+) -> None:
+    """Test a local node's conformance to its specification.
+
+    The exit status is 1 if the node breaks a requirement. Departing from a
+    recommendation is not a failure.
+    """
+    from p2pkit.harness.cli.trials import run_conform
+
+    run_conform(protocol, address)
+
+
+def _fix_hash_seed() -> None:
+    """Restart this command so that sets of strings have one order in every process."""
+    words = sys.argv[1:]
+    # Another program may be calling this command inside its own process.
+    is_own_process = words[:1] == ["test"] and sys.orig_argv[-len(words) :] == words
+    if is_own_process and not os.environ.get("PYTHONHASHSEED"):
+        os.environ["PYTHONHASHSEED"] = "0"
+        command = [sys.executable, *sys.orig_argv[1:]]
+        if sys.platform == "win32":  # where exec does not wait, and loses the status
+            raise SystemExit(import_module("subprocess").call(command))
+        os.execv(sys.executable, command)

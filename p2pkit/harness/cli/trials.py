@@ -1,0 +1,126 @@
+"""`p2pkit test` runs trials; `p2pkit conform` checks a node against its wire format."""
+
+from __future__ import annotations
+
+import runpy
+import sys
+from pathlib import Path
+from traceback import format_exception
+from typing import Any
+
+from p2pkit.cli.guard import FAILED, fail, say
+from p2pkit.core import P2PError, parse_address
+from p2pkit.harness import Nemesis, Trial, evidence
+from p2pkit.harness.conformance import conform
+from p2pkit.protocols.registry import PROTOCOLS, describe, load, proper_name
+
+SEARCH_SEEDS, SEARCH_S = 10_000, 100.0
+"""With a `Nemesis` the default is to run until one of these limits is reached."""
+
+
+def run_trials(
+    file: Path, seeds: int | None, only: str | None, stops: bool | None = None
+) -> None:
+    """Run many seeds of each trial; write a report for each that does not pass.
+
+    By default only a trial with a `Nemesis` stops at its first failing seed.
+    """
+    failed = False
+    for name, trial in _trials_of(file, only).items():
+        is_search = isinstance(trial.chaos, Nemesis)
+        limits: dict[str, Any] = {"stops": is_search if stops is None else stops}
+        planned = seeds or trial.usual_seeds
+        if is_search and seeds is None and trial.is_repeatable:
+            say(f"{name}: trying up to {SEARCH_SEEDS:,} seeds, for {SEARCH_S:g} s")
+            planned, limits["within_s"] = SEARCH_SEEDS, SEARCH_S
+        result = trial.seeds(planned, **limits)
+        say(f"{name}: {result!r}")
+        if not result.failed and result.reached:
+            say(result.coverage())
+            if "faults" not in result.reached:
+                say("No faults were injected: pass chaos=Nemesis() to the Trial.")
+        failed |= result.outcome != "holds"
+        if (result.failed or result.unknown) and not (
+            played := trial.example(result)
+        ).holds:
+            page = Path(f"{file.stem}-{name}.html")
+            again = evidence.command_of(file, name, page)
+            evidence.save(trial, played, page, again)
+            if played.wrong:
+                say(f"{played!r}\n")
+            say(f"Open {page}. To replay this run: {again}")
+        if result.is_interrupted:
+            raise KeyboardInterrupt
+    _end(failed)
+
+
+def have_again(file: Path, only: str | None, page: Path) -> None:
+    """Replay the run stored in a report."""
+    case = evidence.read(page)
+    played = [one.play(case) for one in _trials_of(file, only).values()]
+    say("\n".join(map(repr, played)))
+    _end(not all(one.holds for one in played))
+
+
+def run_twice(file: Path, only: str | None) -> None:
+    """Run one seed in two processes, and report the first difference."""
+    found = [evidence.same_again(one, 0) for one in _trials_of(file, only).values()]
+    say("\n".join(map(repr, found)))
+    _end(not all(found))
+
+
+def run_conform(protocol: str, address: str) -> None:
+    """Check the node at an address against each rule of its wire format."""
+    broken = kept = 0
+    for found in conform(proper_name(protocol), parse_address(address)):
+        say(str(found))
+        broken += found.breaks
+        kept += found.rule.is_must and not found.unlike
+    say(f"{kept} of {kept + broken} rules that a node must keep are kept.")
+    _end(broken > 0)
+
+
+def _end(failed: bool) -> None:
+    if failed:
+        raise SystemExit(FAILED)
+
+
+def _names_in(file: Path) -> dict[str, Any]:
+    """Run a file; show a traceback only from the file's own first frame on."""
+    try:
+        return runpy.run_path(str(file))
+    except P2PError:
+        raise
+    except Exception as error:  # noqa: BLE001 - the file may raise anything
+        own = error.__traceback__
+        while own and own.tb_frame.f_code.co_filename != str(file):
+            own = own.tb_next
+        sys.stderr.writelines(format_exception(type(error), error, own))
+        raise SystemExit(FAILED) from None
+
+
+def _declared_trial(name: str) -> Trial:
+    """Return a registered protocol's declared trial, or its trial from the zoo."""
+    from p2pkit.harness.zoo import WHOLE
+
+    trial = load(describe(PROTOCOLS[name]).trial, "the trial") or WHOLE.get(name)
+    if not isinstance(trial, Trial):
+        fail(f"{name} declares no trial: name a file that defines one")
+    return trial
+
+
+def _trials_of(file: Path, only: str | None) -> dict[str, Trial]:
+    if not file.is_file() and str(file) in PROTOCOLS:
+        return {"trial": _declared_trial(str(file))}
+    if not file.is_file():
+        fail(f"there is no file {file}: name one that defines a p2pkit.harness.Trial")
+    sys.path[:0] = [str(file.parent), str(Path.cwd())]  # as Python and pytest do
+    found = {
+        name: value
+        for name, value in _names_in(file).items()
+        if isinstance(value, Trial) and only in (None, name)
+    }
+    if not found:
+        what = f"no trial called {only}" if only else "no trial"
+        fail(f"{file} defines {what}: write trial = Trial(Protocol, calls, claims)")
+    return found

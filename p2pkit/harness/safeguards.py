@@ -1,0 +1,55 @@
+"""What the trials of the zoo share: removing a safeguard, and common properties."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from p2pkit.core import brief
+from p2pkit.observe.verdict import Verdict
+
+Change = Callable[[Any], object]
+
+
+TakeOut = Change | Mapping[str, Any]
+"""Takes a safeguard out of a node that was just made; or settings that lack it."""
+
+
+def disable(path: str, instead: Callable[..., Any] = lambda *_: None) -> Change:
+    """Return what puts something else, or nothing, in the place of a method."""
+
+    def take_out(node: Any) -> None:
+        *parts, name = path.split(".")
+        for part in parts:
+            node = node[int(part)] if part.isdigit() else getattr(node, part)
+        getattr(node, name)  # a method that was renamed must not go unnoticed
+        setattr(node, name, instead)
+
+    return take_out
+
+
+def check_each(
+    claim: str, found: Mapping[str, Any], holds: Callable[[Any], bool]
+) -> Verdict:
+    """Judge what was found at each node, and name those where it is wrong."""
+    wrong = [
+        f"{name} has {brief(one)}." for name, one in found.items() if not holds(one)
+    ]
+    return Verdict(claim, len(found) - len(wrong), len(found), " ".join(wrong))
+
+
+def random_value(rng: Any) -> bytes:
+    """Return four random bytes."""
+    found: bytes = rng.randbytes(4)
+    return found
+
+
+def keeps_values(run: Any) -> Verdict:
+    """Whether what was put, in bad times and after, is got from anywhere."""
+    run[0].put(b"last")
+    puts = [one for one in run.history if one.verb == "put" and one.outcome == "ok"]
+    asked = [(one % len(run), "get", (put.result,)) for one, put in enumerate(puts)]
+    got = run.call_many(asked, return_errors=True)
+    wrong = [put for one, put in zip(got, puts, strict=True) if one != put.args[0]]
+    detail = f"Gone is what this had stored: {wrong[0]}" if wrong else ""
+    return Verdict("what was put stays", len(puts) - len(wrong), len(puts), detail)

@@ -1,0 +1,1 @@
+"""External servers as nodes: unmodified programs that use their own sockets."""

@@ -1,0 +1,51 @@
+"""The commands of a host process whose nodes are external servers."""
+
+from __future__ import annotations
+
+import os
+import socket
+from functools import partial
+from typing import Any
+
+from p2pkit.cluster.external import NO_CLOCK
+from p2pkit.cluster.packets.holding import WiredPopulation
+from p2pkit.cluster.run import MAIN
+from p2pkit.core import ClusterError, Operation, Protocol
+from p2pkit.harness.servers.server import Server
+
+
+class ServerPopulation(WiredPopulation):
+    """Runs client methods in threads, and gives programs time to shut down."""
+
+    def do_add(self, seats: Any) -> Any:
+        """Construct nodes, in a process that is set up for their clients."""
+        server: type[Server] = self.kinds[MAIN].protocol_class
+        # A client that sets no timeout must not block its thread forever.
+        socket.setdefaulttimeout(server.call_timeout_s)
+        for name in [one for one in os.environ if one.lower().endswith("_proxy")]:
+            del os.environ[name]  # no proxy is reachable from a private network
+        return super().do_add(seats)
+
+    def do_call(
+        self, name: str, verb: str, args: tuple[Any, ...], kwargs: dict[str, Any]
+    ) -> Any:
+        """Call a client method in a thread, or a base `Protocol` method directly."""
+        server = self._protocol(name)
+        if hasattr(Protocol, verb) or not isinstance(server, Server):
+            return super().do_call(name, verb, args, kwargs)
+        method = partial(getattr(server, verb), *args, **kwargs)
+        return self._watched(name, server._machine.call(verb, method))
+
+    def do_stop(self, name: str) -> Any:
+        """Send SIGTERM, and keep forwarding packets until the program has exited."""
+        server, stop = self._protocol(name), super().do_stop
+        if not isinstance(server, Server):
+            return stop(name)
+        stopped: Operation[bytes | None] = Operation("stop")
+        exited = self._watched(name, server._machine.stop())
+        exited.then(lambda _: stopped.finish(stop(name)))
+        return stopped
+
+    def do_pace(self, name: str, pace: float) -> None:
+        """Raise `ClusterError`: programs read the machine's clock."""
+        raise ClusterError(NO_CLOCK)

@@ -1,1 +1,0 @@
-"""Local services for nodes on real sockets: files and HTTP servers."""

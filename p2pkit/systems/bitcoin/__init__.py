@@ -1,0 +1,1 @@
+"""Bitcoin: a replicated ledger, secured by proof of work."""

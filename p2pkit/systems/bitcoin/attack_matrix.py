@@ -1,0 +1,95 @@
+"""The rows of Bitcoin in the attack matrix: double spends and selfish mining."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from statistics import fmean
+from typing import Any
+
+from p2pkit.classroom.matrix.model import Attack, Outcome
+from p2pkit.core import Record
+from p2pkit.systems.bitcoin.attacks import SelfishMiner
+from p2pkit.systems.bitcoin.experiments import runs
+from p2pkit.systems.bitcoin.protocol import COIN, Bitcoin, BlockAccepted
+
+SALES, BLOCKS = 12, 300
+
+
+def _mined(trace: Iterable[Record], *miners: str) -> int:
+    events = (one.event for one in trace if one.node in miners)
+    return sum(isinstance(x, BlockAccepted) and x.sender is None for x in events)
+
+
+def _honest_sale(z: int, seed: int) -> runs.Sale:
+    net = runs.Regtest(seed)
+    payer = net.add()
+    shop = net.add(payer)
+    payer.mine()
+    net.advance()
+    payer.pay(shop.wallet_address(), COIN)
+    net.advance()
+    for _ in range(z):
+        payer.mine()
+    net.advance()
+    seen = shop.balance(confirmations=z)
+    payer.mine()
+    net.advance()
+    return runs.Sale(seen, shop.balance(), net.trace)
+
+
+def sales(
+    seed: int,
+    attacked: bool,
+    sell: Callable[..., runs.Sale],
+    z: int,
+    miner: str = "",
+    **settings: Any,
+) -> Outcome:
+    """Measure the share of sales in which a shop loses the payment.
+
+    The attacker pays with the blocks that its `miner` finds, the shop with the `z`
+    confirmations that it waits for.
+    """
+    sell = partial(sell, **settings) if attacked else _honest_sale
+    done = [sell(z=z, seed=seed * SALES + number) for number in range(SALES)]
+    blocks = fmean(_mined(one.trace, miner) for one in done)
+    return Outcome(fmean(one.kept < one.seen for one in done), blocks, z)
+
+
+def mining(seed: int, attacked: bool, share: float, selfish: bool) -> Outcome:
+    """Measure the share of honest blocks that a pool keeps out of the best chain."""
+    net = runs.Regtest(seed)
+    honest = net.add(mine_s=runs.INTERVAL_S / (1 - share))
+    kind = SelfishMiner if attacked and selfish else Bitcoin
+    is_secret = attacked and not selfish
+    peers = [] if is_secret else [honest]
+    pool = net.add(*peers, kind=kind, mine_s=runs.INTERVAL_S / share)
+    net.advance(BLOCKS * runs.INTERVAL_S)
+    if is_secret:
+        runs.come_out(net, pool, honest)
+    honest_lost, pool_lost = (
+        _mined(net.trace, name) - round(runs.share_of(x, honest) * honest.tip().height)
+        for name, x in (("n00", honest), ("n01", pool))
+    )
+    return Outcome(honest_lost / _mined(net.trace, "n00"), pool_lost, honest_lost)
+
+
+LOST, STALE = "share of sales that lose the payment", "share of honest blocks orphaned"
+WAITS, STALES = ("blocks", "confirmations"), ("blocks lost", "blocks lost")
+
+ATTACKS = [
+    Attack("Bitcoin", "race", LOST, sales, {"sell": runs.race, "z": 0},
+           {"1 confirmation": {"z": 1}}, ["1 confirmation"], units=WAITS),
+    Attack("Bitcoin", "double spend with 20 %", LOST, sales,
+           {"sell": runs.double_spend, "z": 1, "share": 0.2, "miner": "n03"},
+           {"3 confirmations": {"z": 3}, "6 confirmations": {"z": 6}},
+           ["6 confirmations"], units=WAITS),
+    Attack("Bitcoin", "eclipse", LOST, sales, {"sell": runs.eclipse, "z": 1},
+           {"6 confirmations": {"z": 6}, "an honest peer": {"honest_link": True}},
+           ["an honest peer"], units=WAITS),
+    Attack("Bitcoin", "selfish mining with 40 %", STALE, mining,
+           {"share": 0.4, "selfish": True}, attackers=[SelfishMiner], units=STALES),
+    Attack("Bitcoin", "majority with 60 %", STALE, mining,
+           {"share": 0.6, "selfish": False}, units=STALES),
+]  # fmt: skip

@@ -1,0 +1,14 @@
+"""The option that Bitcoin adds to ``p2pkit node``."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+Mine = Annotated[
+    float | None,
+    typer.Option(
+        metavar="SECONDS", help="bitcoin: mine, with this time between blocks."
+    ),
+]

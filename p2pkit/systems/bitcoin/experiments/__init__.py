@@ -1,0 +1,31 @@
+"""Blockchain experiments: ``odds.py`` has the models, ``runs.py`` runs full nodes."""
+
+from p2pkit.systems.bitcoin.experiments.odds import (
+    double_spend_odds,
+    double_spend_probability,
+    double_spend_rate,
+    fork_odds,
+    fork_probability,
+    nakamoto_odds,
+    nakamoto_probability,
+    selfish_rate,
+    selfish_revenue,
+)
+from p2pkit.systems.bitcoin.experiments.runs import (
+    Regtest,
+    double_spend,
+    eclipse,
+    fee_market,
+    fork_rate,
+    majority,
+    propagation,
+    race,
+    selfish_mining,
+)
+
+__all__ = [
+    "Regtest", "double_spend", "double_spend_odds", "double_spend_probability",
+    "double_spend_rate", "eclipse", "fee_market", "fork_odds", "fork_probability",
+    "fork_rate", "majority", "nakamoto_odds", "nakamoto_probability", "propagation",
+    "race", "selfish_mining", "selfish_rate", "selfish_revenue",
+]  # fmt: skip

@@ -1,0 +1,102 @@
+"""Pictures of a chain, from a trace: the block tree, and each node's tip over time.
+
+A block has one color in both, and in the live view.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from itertools import pairwise
+from typing import TYPE_CHECKING
+
+from p2pkit.core import LocalProtocolError, Record
+from p2pkit.observe.blocks import BlockTree
+from p2pkit.systems.bitcoin.protocol import BlockAccepted, Reorganized
+from p2pkit.view.figures import say
+from p2pkit.view.picture import block_color
+from p2pkit.view.plots import axes_or_new
+from p2pkit.view.text import literal
+
+if TYPE_CHECKING:
+    from matplotlib.axes import Axes
+
+
+def block_tree(
+    trace: Iterable[Record], heights: int = 20, ax: Axes | None = None
+) -> Axes:
+    """Draw the last `heights` levels of the block tree; stale blocks are pale.
+
+    Each block is labeled with the first node to have it, each tip with its node count.
+    """
+    tree, is_new, ax = _tree(trace), ax is None, axes_or_new(ax)
+    top, tips = max(x.height for x in tree.blocks.values()), Counter(tree.tips.values())
+    shown = {name: x for name, x in tree.blocks.items() if x.height > top - heights}
+    followed = {name for tip in tips for name in tree.branch(tip)}
+    for name, one in shown.items():
+        x, y, alpha = one.height, -one.lane, 1.0 if name in followed else 0.3
+        if parent := shown.get(one.parent):
+            ax.plot([x - 1, x], [-parent.lane, y], color="black", alpha=alpha, zorder=0)
+        ax.scatter(
+            x,
+            y,
+            160,
+            block_color(one.number),
+            marker="s",
+            alpha=alpha,
+            edgecolors="black",
+        )
+        ax.text(x, y + 0.25, literal(one.first), ha="center", fontsize=7)
+        if name in tips:
+            ax.text(x, y - 0.4, f"tip of {tips[name]}", ha="center", fontsize=8)
+    lanes = 1 + max(one.lane for one in shown.values())
+    ax.set(yticks=[], ylim=(0.3 - lanes, 0.7))
+    ax.locator_params("x", integer=True)
+    if is_new:
+        ax.figure.set(figheight=1.2 + 0.6 * lanes)
+    stale = len(shown.keys() - followed)
+    return say(ax, f"{stale} of {len(shown)} blocks are stale", "height", "")
+
+
+def tips_in_time(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
+    """Draw each node's tip as a band of colors, with forks and reorganizations."""
+    records = list(trace)
+    tree, ax = _tree(records), axes_or_new(ax)
+    moves: dict[str, list[tuple[float, str]]] = {name: [] for name in sorted(tree.tips)}
+    for one in records:
+        match one.event:
+            case BlockAccepted(block=name, is_tip=True) if name in tree.blocks:
+                moves[one.node].append(
+                    (one.at_s, block_color(tree.blocks[name].number))
+                )
+    first_s = min(row[0][0] for row in moves.values() if row)
+    end_s = records[-1].at_s + 0.08 * (records[-1].at_s - first_s or 1)
+    for place, row in enumerate(moves.values()):
+        spans = [(a, b - a) for a, b in pairwise([*(at_s for at_s, _ in row), end_s])]
+        ax.broken_barh(
+            spans, (place - 0.4, 0.8), facecolors=[color for _, color in row]
+        )
+    forks = [one.at_s for one in tree.notes.values() if one.text.startswith("fork")]
+    ax.vlines(forks, -0.5, len(moves) - 0.5, "black", "dotted", label="fork")
+    turns = [one for one in records if isinstance(one.event, Reorganized)]
+    rows = [list(moves).index(one.node) for one in turns]
+    ax.plot(
+        [one.at_s for one in turns],
+        rows,
+        "kX",
+        mec="white",
+        ms=9,
+        label="reorganization",
+    )
+    ax.set_yticks(range(len(moves)), list(map(literal, moves)), fontsize=7)
+    ax.set(xlim=(first_s, end_s), ylim=(len(moves) - 0.5, -0.5))
+    say(ax, "", "seconds; a color is a tip", "node")
+    ax.legend(loc="lower left", bbox_to_anchor=(0, 1), ncols=2, frameon=False)
+    return ax
+
+
+def _tree(trace: Iterable[Record]) -> BlockTree:
+    if not (tree := BlockTree(trace)).blocks:
+        reason = "no block was mined yet: call mine() of a node, or set mine_s"
+        raise LocalProtocolError(reason)
+    return tree

@@ -1,0 +1,103 @@
+"""Bitcoin: actions, scene and tables, see `core.description`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from p2pkit.core.description import (
+    Actor,
+    Description,
+    PanelTable,
+    Peer,
+    Scene,
+    Script,
+    Stage,
+)
+from p2pkit.protocols.scripts import (
+    agree,
+)
+from p2pkit.systems.bitcoin.protocol import COIN
+from p2pkit.systems.bitcoin.protocol.encoding import to_hex
+from p2pkit.systems.bitcoin.protocol.node import Bitcoin
+
+MINERS = 3
+"""Number of nodes, from the first, that mine in the scene and so have coins to pay."""
+
+MAX_FUNDED = 16
+"""Maximum other nodes that receive coins before the workload starts."""
+
+BLOCK_EVERY = 4
+"""Workload rounds per mined block; the other rounds make payments."""
+
+
+def mine(node: Actor, blocks: int = 1) -> Script:
+    """Mine blocks on this node's best chain."""
+    tip = yield node.mine(blocks)
+    return f"{node} mined up to height {tip.height}."
+
+
+def pay(node: Actor, to: Actor | None = None, coins: float = 1.0) -> Script:
+    """Pay coins to a node; a random one if none is chosen."""
+    stage = node.stage
+    to = to or stage.pick(one for one in stage.alive if one.index != node.index)
+    address = yield to.wallet_address()
+    txid = yield node.pay(address, round(coins * COIN))
+    return f"{node} paid {coins:g} BTC to {to} in transaction {txid[:8]}."
+
+
+def _fund_wallets(stage: Stage) -> Script:
+    """Mine a few blocks, and pay every other node from the rewards."""
+    for miner in stage.alive[:MINERS]:
+        yield miner.mine(2)
+        yield from agree(stage, "the best chain", lambda one: one.tip())
+    for one in stage.alive[MINERS:][:MAX_FUNDED]:
+        yield from pay(stage[0], one, 2.0)
+    yield stage[0].mine()
+
+
+def _pay_or_mine(stage: Stage) -> Script:
+    miner = stage.pick(one for one in stage.alive if one.index < MINERS)
+    if stage.number % BLOCK_EVERY == BLOCK_EVERY - 1:
+        return (yield from mine(miner))
+    return (yield from pay(miner, coins=stage.rng.randrange(1, 20) / 100))
+
+
+def _tables(node: Bitcoin) -> Iterator[PanelTable]:
+    yield PanelTable("Wallet", ("balance (BTC)",), [(f"{node.balance() / COIN:.4f}",)])
+    waiting = node.mempool.waiting.items()
+    rows = ((to_hex(txid)[:8], one.fee, one.rate) for txid, one in waiting)
+    yield PanelTable("Mempool", ("transaction", "fee (sat)", "fee rate"), rows)
+    chain = node.chain
+    blocks = ((one.height, to_hex(one.hash)[-8:]) for one in reversed(chain.best[-6:]))
+    yield PanelTable("Latest blocks", ("height", "hash ends in"), blocks)
+    peers = (
+        (Peer(one.address), "outbound" if one.is_called else "inbound")
+        for one in node.peers.ready.values()
+    )
+    yield PanelTable("Peers", ("peer", "direction"), peers)
+
+
+DESCRIPTIONS = {
+    Bitcoin: Description(
+        title="Bitcoin",
+        summary="Transactions flood into every mempool; miners put them into blocks, "
+        "and every node follows the chain with the most work.",
+        hints=(
+            "Pay a node, then watch the transaction leave the mempool with a block.",
+            "Partition the network, mine on both sides, and heal it: one branch wins.",
+        ),
+        actions=(mine, pay),
+        scene=Scene(
+            _pay_or_mine,
+            _fund_wallets,
+            latency_s=0.1,
+            nodes=12,
+            options={"maturity": 1},
+        ),
+        tables=_tables,
+        colors=("Block", "Transaction", "Inv", "GetData", "Headers"),
+        service="p2pkit.systems.bitcoin.cli:prepare",
+        wire="p2pkit.systems.bitcoin.wire:WIRE",
+        layers="p2pkit.observe.capture.layers.bitcoin:Bitcoin",
+    )
+}

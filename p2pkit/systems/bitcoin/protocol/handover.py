@@ -1,0 +1,76 @@
+"""Delivery confirmation: `mine` and `pay` complete once a peer accepts the result.
+
+What it shows: the protocol has no acknowledgment. A node about to exit can only wait
+until a peer has fetched its block or payment, stops requesting, and sends no reject.
+
+Read next: ``node.py``.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from p2pkit.core import Operation, ProtocolError, RequestTimeout, brief
+from p2pkit.systems.bitcoin.protocol import messages as m
+from p2pkit.systems.bitcoin.protocol.encoding import to_hex
+from p2pkit.systems.bitcoin.protocol.peers import Peer
+
+if TYPE_CHECKING:
+    from p2pkit.systems.bitcoin.protocol.node import Bitcoin
+
+T = TypeVar("T")
+
+OBJECT_S = 0.5
+"""Grace period for another implementation's reject, which may come after its pong."""
+
+
+class Handover:
+    def __init__(self, node: Bitcoin) -> None:
+        self.ctx, self.peers, self.timeout_s = (
+            node.ctx,
+            node.peers,
+            node.config.timeout_s,
+        )
+        self.pending: dict[bytes, tuple[Operation[Any], Any]] = {}
+
+    def begin(self, name: bytes, operation: Operation[T], result: T) -> None:
+        """Finish an operation once a peer accepts `name`, or no peer is left."""
+        late = RequestTimeout(
+            f"no peer has fetched {to_hex(name)} within {self.timeout_s:g} s: they "
+            "have it already, are still catching up, or are on another chain"
+        )
+        timer = self.ctx.after(self.timeout_s, partial(operation.fail, late))
+        self.pending[name] = operation, result
+        operation.then(lambda _: timer.cancel())
+        operation.then(lambda _: self.pending.pop(name, None))
+        self.forget(None)
+
+    def on_taken(self, peer: Peer, name: bytes) -> None:
+        if name not in peer.taking:
+            peer.taking.add(name)
+            wait_s = 0 if peer.said.agent == m.AGENT else OBJECT_S
+            self.ctx.after(wait_s, partial(self._await_quiet, peer, name, -1))
+
+    def _await_quiet(self, peer: Peer, name: bytes, requests: int) -> None:
+        """Ping until a peer stops requesting; it may lack a block's ancestors."""
+        if name in self.pending and (peer.requests > requests or peer.orders):
+            self.peers.ping(peer, partial(self._await_quiet, peer, name, peer.requests))
+            return
+        peer.taking.remove(name)
+        if name in self.pending:
+            operation, result = self.pending[name]
+            operation.finish(result)
+
+    def on_reject(self, _: Peer, message: m.Reject) -> None:
+        if message.name in self.pending:
+            reason = (
+                f"a peer refuses it as {brief(message.rule.decode(errors='replace'))}: "
+                "let it mine the payments that wait there, and compare the settings"
+            )
+            self.pending[message.name][0].fail(ProtocolError(reason))
+
+    def forget(self, _: Peer | None) -> None:
+        if not self.peers.ready:
+            for operation, result in list(self.pending.values()):
+                operation.finish(result)

@@ -1,0 +1,114 @@
+"""Joining: connect to the contacts, synchronize with each, and reconnect if needed.
+
+What it shows: no message says "you are up to date". A node has caught up with a peer
+when a ping is answered and none of its requests is outstanding.
+
+Simplified: a node knows only its contacts and inbound peers; no ``addr`` gossip.
+Read next: ``node.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from p2pkit.core import (
+    Address,
+    Joined,
+    Operation,
+    PeerUnreachable,
+    Timer,
+    format_address,
+)
+from p2pkit.systems.bitcoin.protocol import messages as m
+from p2pkit.systems.bitcoin.protocol.config import CORE_MAGIC, SV_MAGIC
+from p2pkit.systems.bitcoin.protocol.peers import Peer
+
+if TYPE_CHECKING:
+    from p2pkit.systems.bitcoin.protocol.node import Bitcoin
+
+LOOK_S = 0.1
+"""Interval between pings to a peer whose blocks are still arriving."""
+
+
+class Joining:
+    def __init__(self, node: Bitcoin) -> None:
+        self.node, self.ctx, self.peers = node, node.ctx, node.peers
+        self.calling: set[Address] = set()
+        self.ahead: set[Peer] = set()  # peers that we have not caught up with yet
+        self._joined: Operation[None] | None = None
+        self._timer: Timer | None = None
+
+    def join(self, contacts: Sequence[Address]) -> Operation[None]:
+        known = dict.fromkeys([*self.node.contacts, *contacts])
+        self.node.contacts = [one for one in known if one != self.ctx.me.address]
+        joined = self._joined = self._joined or Operation("bootstrap")
+        self.dial()
+        self._settle()
+        return joined
+
+    def dial(self) -> None:
+        linked = {one.address for one in self.peers.ready.values()}
+        for address in self.node.contacts:
+            if address not in linked and address not in self.calling:
+                self.calling.add(address)
+                self.ctx.connect(address)
+
+    def on_closed(self, stream: Address) -> None:
+        self.calling.discard(stream)
+        self._settle()
+        if self._timer is None:
+            self._timer = self.ctx.after(self.node.config.redial_s, self._on_redial)
+
+    def _on_redial(self) -> None:
+        self._timer = None
+        self.dial()
+
+    def welcome(self, peer: Peer) -> None:
+        """Start synchronizing with a peer that has completed the handshake."""
+        self.calling.discard(peer.stream)
+        self.ahead.add(peer)
+        if self.node.config.sync == "headers":
+            self.ctx.send(peer.stream, m.SendHeaders())
+        self.node.compact.offer(peer)
+        self.node.download.ask(peer)
+        self._await_blocks(peer)
+
+    def _await_blocks(self, peer: Peer) -> None:
+        if peer in self.ahead:
+            asked = peer.questions
+            self.peers.ping(peer, lambda: self._on_answered(peer, asked))
+
+    def _on_answered(self, peer: Peer, asked: int) -> None:
+        if peer.in_flight or peer.wanted or peer.questions > asked:
+            self.ctx.after(LOOK_S, lambda: self._await_blocks(peer))
+            return
+        tip, ping = self.node.chain.tip, self.peers.ping
+        if peer.said.height < tip.height:  # a new bitcoind asks only one peer
+            self.ctx.send(peer.stream, m.Inv(((m.BLOCK, tip.hash),)))
+        if peer.said.agent == m.AGENT:
+            self.ctx.send(peer.stream, m.GetMempool())  # a bitcoind may disconnect
+        # The first round trip brings its inventory, the second the transactions.
+        ping(peer, lambda: ping(peer, lambda: self.forget(peer)))
+
+    def forget(self, peer: Peer) -> None:
+        self.ahead.discard(peer)
+        self._settle()
+
+    def _settle(self) -> None:
+        """Complete the join once every contact is synchronized or has failed."""
+        joined, contacts, ready = self._joined, self.node.contacts, self.peers.ready
+        if not joined or self.calling or any(x.address in contacts for x in self.ahead):
+            return
+        if ready or not contacts:
+            self._joined = None
+            self.ctx.emit(Joined(len(ready)))
+            joined.finish(None)
+        elif not self.peers.greeting:
+            self._joined = None
+            reason = (
+                f"no Bitcoin node answers at {', '.join(map(format_address, contacts))}"
+                f": check that one listens there, and the setting magic ({CORE_MAGIC} "
+                f"for Bitcoin Core, {SV_MAGIC} for Bitcoin SV)"
+            )
+            joined.fail(PeerUnreachable(reason))

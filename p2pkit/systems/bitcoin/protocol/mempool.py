@@ -1,0 +1,120 @@
+"""The mempool: transactions that wait for a block.
+
+What it shows: of two transactions that spend the same coin a node keeps the first it
+saw, so mempools differ and settle nothing. Space is limited, and goes to the highest
+fee per byte.
+Source: Nakamoto 2008, section 5; Bitcoin Core's policy, without replace-by-fee.
+Read next: ``mining.py``.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from heapq import heappop, heappush
+from typing import NamedTuple
+
+from p2pkit.core import RemoteProtocolError
+from p2pkit.systems.bitcoin.protocol.block import Block
+from p2pkit.systems.bitcoin.protocol.chain import Chain
+from p2pkit.systems.bitcoin.protocol.coins import Coin, coins_of
+from p2pkit.systems.bitcoin.protocol.encoding import require
+from p2pkit.systems.bitcoin.protocol.rules import check_transaction, is_final
+from p2pkit.systems.bitcoin.protocol.script import is_known
+from p2pkit.systems.bitcoin.protocol.transaction import Outpoint, Transaction
+
+MAX_TX_WEIGHT = 400_000
+"""Larger transactions are valid in a block, but not relayed; as in Bitcoin Core."""
+
+EXCUSABLE = {
+    "missing-inputs", "txn-mempool-conflict", "mempool-full", "non-final", "tx-size",
+    "bad-txns-nonstandard-inputs", "bad-txns-premature-spend-of-coinbase",
+}  # fmt: skip
+"""Rejections that an honest peer can cause if its tip, mempool or policy differs."""
+
+
+class Waiting(NamedTuple):
+    tx: Transaction
+    fee: int
+    rate: float  # satoshis per byte
+
+
+class Mempool:
+    def __init__(self, chain: Chain) -> None:
+        self.chain, self.weight = chain, 0
+        self.waiting: dict[bytes, Waiting] = {}  # parents precede their children
+        self.made: dict[Outpoint, Coin] = {}
+        self.spenders: dict[Outpoint, bytes] = {}
+        self.cheapest: list[tuple[float, bytes]] = []  # a heap; may have stale entries
+
+    def add(self, tx: Transaction) -> None:
+        """Add a transaction that is valid for the next block, or raise the reason."""
+        chain, height = self.chain, self.chain.tip.height + 1
+        check_transaction(tx)
+        require(not tx.is_coinbase, "coinbase")
+        require(tx.weight <= MAX_TX_WEIGHT, "tx-size")
+        require(is_final(tx, height, chain.tip.median_time), "non-final")
+        outpoints = [one.spends for one in tx.inputs]
+        coins = [coin for one in outpoints if (coin := self.coin(one))]
+        require(len(coins) == len(outpoints), "missing-inputs")
+        fee = chain.coins.fee(tx, coins, height)
+        are_known = all(is_known(coin.output.lock) for coin in coins)
+        require(are_known, "bad-txns-nonstandard-inputs")
+        require(self.spenders.keys().isdisjoint(outpoints), "txn-mempool-conflict")
+        self.waiting[tx.txid] = new = Waiting(tx, fee, 4 * fee / tx.weight)
+        self.spenders.update(dict.fromkeys(outpoints, tx.txid))
+        self.made.update(coins_of(tx, height))
+        self.weight += tx.weight
+        heappush(self.cheapest, (new.rate, tx.txid))
+        while self.weight > 4 * chain.config.max_mempool_bytes:
+            self._evict(heappop(self.cheapest)[1])
+        require(tx.txid in self.waiting, "mempool-full")
+
+    def coin(self, outpoint: Outpoint) -> Coin | None:
+        return self.chain.coins.unspent.get(outpoint) or self.made.get(outpoint)
+
+    def spendable(self, lock: bytes, confirmations: int = 0) -> dict[Outpoint, int]:
+        """Return a script's mature coins; with 0 confirmations, count the mempool."""
+        coins, height = self.chain.coins, self.chain.tip.height + 1
+        made, spent = ({}, {}) if confirmations else (self.made, self.spenders)
+        return {
+            outpoint: coin.output.value
+            for outpoint, coin in (coins.unspent | made).items()
+            if coin.output.lock == lock and outpoint not in spent
+            if coins.is_mature(coin, height) and height - coin.height >= confirmations
+        }
+
+    def follow(self, left: list[Block], joined: list[Block]) -> None:
+        """Drop mined and conflicting transactions; re-add those of undone blocks."""
+        if left:
+            again = [tx for block in left for tx in block.transactions[1:]]
+            for tx in again + [self._remove(txid) for txid in list(self.waiting)]:
+                with suppress(RemoteProtocolError):
+                    self.add(tx)
+        elif self.waiting:
+            for tx in (tx for block in joined for tx in block.transactions):
+                if tx.txid in self.waiting:
+                    self._remove(tx.txid)
+                for one in tx.inputs:
+                    self._evict(self.spenders.get(one.spends))
+
+    def children(self, tx: Transaction) -> list[bytes]:
+        found = (self.spenders.get((tx.txid, i)) for i in range(len(tx.outputs)))
+        return [txid for txid in found if txid]
+
+    def _evict(self, txid: bytes | None) -> None:
+        """Remove a transaction and all that depend on it."""
+        doomed = [txid]
+        while doomed:
+            if (txid := doomed.pop()) in self.waiting:
+                doomed += self.children(self._remove(txid))
+
+    def _remove(self, txid: bytes) -> Transaction:
+        tx = self.waiting.pop(txid).tx
+        self.weight -= tx.weight
+        for one in tx.inputs:
+            del self.spenders[one.spends]
+        for index in range(len(tx.outputs)):
+            del self.made[txid, index]
+        if len(self.cheapest) > 2 * len(self.waiting):
+            self.cheapest = sorted((x.rate, x.tx.txid) for x in self.waiting.values())
+        return tx

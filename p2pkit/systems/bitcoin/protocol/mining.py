@@ -1,0 +1,126 @@
+"""Mining: fill a block with the highest fee rates, and find its proof of work.
+
+What it shows: every hash is a new lottery ticket, so the time to a miner's next block
+is exponential, and nothing is lost by moving to a new tip. We sample that time instead
+of hashing; the block then gets real work, at a difficulty that takes a few hashes.
+Source: Nakamoto 2008, sections 5, 6 and 11.
+Read next: ``messages.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from heapq import heappop, heappush
+from math import inf
+from typing import TYPE_CHECKING
+
+from p2pkit.core import LocalProtocolError, Operation, Timer, brief
+from p2pkit.systems.bitcoin.protocol.block import Block, Header, commitment, merkle_root
+from p2pkit.systems.bitcoin.protocol.chain import MAX_AHEAD_S
+from p2pkit.systems.bitcoin.protocol.config import Tip
+from p2pkit.systems.bitcoin.protocol.encoding import NO_HASH, sized, uint
+from p2pkit.systems.bitcoin.protocol.mempool import Mempool, Waiting
+from p2pkit.systems.bitcoin.protocol.rules import height_push, subsidy
+from p2pkit.systems.bitcoin.protocol.transaction import (
+    NOWHERE,
+    Input,
+    Output,
+    Transaction,
+)
+from p2pkit.systems.bitcoin.protocol.tree import next_bits
+from p2pkit.systems.bitcoin.protocol.work import solve, work_of
+
+if TYPE_CHECKING:
+    from p2pkit.systems.bitcoin.protocol.node import Bitcoin
+
+VERSION = 0x20000000  # BIP 9, voting for nothing
+RESERVED_BYTES = 250  # for header and coinbase
+TURN_HASHES = 2_000  # hashes before the node handles messages again
+MAX_AT_ONCE = 10_000
+
+
+def select(mempool: Mempool, room: int) -> Iterator[Waiting]:
+    """Yield transactions by fee rate up to weight `room`, parents before children."""
+    left = dict(mempool.waiting)
+    age = {txid: place for place, txid in enumerate(left)}
+    offers = sorted((-one.rate, age[txid], txid) for txid, one in left.items())
+    while offers:
+        one = left.get(heappop(offers)[-1])
+        if one is None or one.tx.weight > room:
+            continue
+        if not any(each.spends[0] in left for each in one.tx.inputs):
+            room -= one.tx.weight
+            yield left.pop(one.tx.txid)
+            for child in mempool.children(one.tx):
+                heappush(offers, (-left[child].rate, age[child], child))
+
+
+def next_block(mempool: Mempool, lock: bytes, now: float, tag: bytes) -> Block:
+    """Mine on the tip; `tag` distinguishes blocks of miners that share a wallet."""
+    tip, config = mempool.chain.tip, mempool.chain.config
+    chosen = list(select(mempool, 4 * (config.max_block_bytes - RESERVED_BYTES)))
+    payments, fees = [one.tx for one in chosen], sum(one.fee for one in chosen)
+    source = Input(NOWHERE, height_push(tip.height + 1) + sized(tag))
+    outputs = [Output(subsidy(tip.height + 1, config.halving_blocks) + fees, lock)]
+    if any(tx.has_witness for tx in payments):
+        source = source._replace(witness=(NO_HASH,))
+        outputs.append(Output(0, commitment(payments, NO_HASH)))
+    txs = (Transaction((source,), tuple(outputs)), *payments)
+    time, bits = max(int(now), tip.median_time + 1), next_bits(tip, config)
+    return Block(solve(Header(VERSION, tip.hash, merkle_root(txs), time, bits)), txs)
+
+
+def require_pace(mean_s: float) -> None:
+    if not (mean_s == 0 or 0.001 <= mean_s < inf):
+        reason = f"cannot mine every {mean_s} s: give 0.001 or more, or 0 for never"
+        raise LocalProtocolError(reason)
+
+
+class Miner:
+    def __init__(self, node: Bitcoin) -> None:
+        self.node, self.ctx, self.chain = node, node.ctx, node.chain
+        self._timer: Timer | None = None
+        self.pace(node.config.mine_s)
+
+    def pace(self, mean_s: float) -> None:
+        require_pace(mean_s)
+        self.mean_s = mean_s
+        if self._timer:
+            self._timer.cancel()
+        if mean_s:
+            wait_s = self.ctx.rng.expovariate(1 / mean_s)
+            self._timer = self.ctx.after(wait_s, self._on_luck)
+
+    def _on_luck(self) -> None:
+        """Simulate a hash at minimum difficulty; mine if it meets the current one."""
+        config = self.chain.config
+        odds = work_of(config.bits) / work_of(next_bits(self.chain.tip, config))
+        if self.ctx.rng.random() < odds:
+            self.node.relay.announce(self._find(1))
+        self.pace(self.mean_s)
+
+    def mine(self, count: int, operation: Operation[Tip]) -> None:
+        if type(count) is not int or not 1 <= count <= MAX_AT_ONCE:
+            reason = f"cannot mine {brief(count)} blocks: ask for 1 to {MAX_AT_ONCE:,}"
+            raise LocalProtocolError(reason)
+        found = self._find(count)
+        if not found:
+            reason = "the chain's time is two hours ahead of the clock: mine later"
+            operation.fail(LocalProtocolError(reason))
+        elif len(found) < count:
+            self.ctx.after(0, lambda: self.mine(count - len(found), operation))
+        else:
+            self.node.handover.begin(self.chain.tip.hash, operation, self.node.tip())
+        self.node.relay.announce(found)
+
+    def _find(self, most: int) -> list[Block]:
+        node, chain, found = self.node, self.chain, list[Block]()
+        now, enough = self.ctx.epoch_s + self.ctx.now(), chain.tip.work + TURN_HASHES
+        while len(found) < most and chain.tip.work < enough:
+            if chain.tip.median_time + 1 > now + MAX_AHEAD_S:
+                break
+            tag = uint(self.ctx.rng.getrandbits(64) ^ node.peers.nonce, 8)
+            found += node.relay.accept(
+                next_block(node.mempool, node.wallet.lock, now, tag)
+            )
+        return found

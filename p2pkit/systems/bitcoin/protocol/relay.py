@@ -1,0 +1,138 @@
+"""Relay: validate new data, then announce it to the peers that may lack it.
+
+What it shows: a flood of hashes, in which each body reaches a node once. That costs
+three trips over each link (inv, getdata, body), and while a block travels, miners
+work on its parent: delay makes forks.
+Source: Decker, Wattenhofer, "Information Propagation in the Bitcoin Network", 2013.
+Read next: ``compact.py``.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from p2pkit.core import Address, LocalProtocolError, Recent, RemoteProtocolError
+from p2pkit.systems.bitcoin.protocol import config as events
+from p2pkit.systems.bitcoin.protocol import messages as m
+from p2pkit.systems.bitcoin.protocol.block import Block
+from p2pkit.systems.bitcoin.protocol.mempool import EXCUSABLE
+from p2pkit.systems.bitcoin.protocol.peers import Handlers, Peer
+from p2pkit.systems.bitcoin.protocol.transaction import Transaction
+
+if TYPE_CHECKING:
+    from p2pkit.systems.bitcoin.protocol.node import Bitcoin
+
+MAX_ANNOUNCED = 8  # beyond this only the tip is announced, as in Bitcoin Core
+MAX_ASKED = 5_000  # outstanding transaction requests that are remembered
+REOFFER_S = 60.0  # between announcements of our own unconfirmed payment
+
+
+class Relay:
+    def __init__(self, node: Bitcoin) -> None:
+        self.node, self.ctx, self.peers = node, node.ctx, node.peers.ready
+        self.chain, self.mempool = node.chain, node.mempool
+        self.asked = Recent[bytes, tuple[Address, float]](MAX_ASKED)  # peer, deadline
+        self.orphans = Recent[bytes, tuple[Peer, Transaction]](node.config.max_orphans)
+        self.handlers: Handlers = {m.Inv: self.on_inv, Transaction: self.on_transaction}
+
+    def accept(self, block: Block, sender: Address | None = None) -> list[Block]:
+        """Add a block to our tree; return those that joined the best chain."""
+        ctx, header = self.ctx, block.header
+        parent = self.chain.entries[header.parent]
+        left, joined = self.chain.add(block, ctx.epoch_s + ctx.now())
+        self.mempool.follow(left, joined)
+        event = events.BlockAccepted(
+            header.hash[::-1], sender, block=header.name, parent=parent.header.name,
+            height=parent.height + 1, is_tip=bool(joined),
+        )  # fmt: skip
+        ctx.emit(event)
+        if left:
+            ctx.emit(events.Reorganized(len(left), left[-1].header.name, header.name))
+        if self.orphans:
+            self._adopt_orphans()
+        return joined
+
+    def announce(self, blocks: list[Block], but: Peer | None = None) -> None:
+        """Announce new tip blocks to each peer, in the form that it requested."""
+        if not blocks:
+            return
+        tip, are_few = blocks[-1].header.hash, len(blocks) <= MAX_ANNOUNCED
+        headers = m.Headers(tuple([one.header for one in blocks]))
+        for stream, peer in self.peers.items():
+            if peer is but or peer.newest == tip:
+                continue
+            if peer.compact and peer.compact.unasked and len(blocks) == 1:
+                self.node.upload.send(peer, m.COMPACT_BLOCK, tip)
+            elif peer.wants_headers and are_few:
+                self.ctx.send(stream, headers)
+            else:
+                hashes = [one.header.hash for one in blocks] if are_few else [tip]
+                self.ctx.send(stream, m.Inv(tuple((m.BLOCK, one) for one in hashes)))
+
+    def on_inv(self, peer: Peer, message: m.Inv) -> None:
+        blocks, wanted, now = list[bytes](), [], self.ctx.now()
+        for kind, name in message.items:
+            if kind & ~m.WITH_WITNESS == m.BLOCK and len(blocks) < m.MAX_BLOCKS:
+                blocks.append(name)
+            elif kind & ~m.WITH_WITNESS == m.TX and name not in self.mempool.waiting:
+                source, due_s = self.asked.get(name, (None, now))
+                if source not in self.peers or due_s <= now:
+                    self.asked.put(
+                        name, (peer.stream, now + self.node.config.timeout_s)
+                    )
+                    wanted.append((m.TX | peer.witness, name))
+        if blocks:
+            peer.newest = blocks[-1]
+            self.node.download.want(peer, blocks, has_more=len(blocks) == m.MAX_BLOCKS)
+        if wanted:
+            self.ctx.send(peer.stream, m.GetData(tuple(wanted)))
+
+    def on_transaction(self, peer: Peer, tx: Transaction) -> None:
+        if self._try(peer, tx):
+            self._adopt_orphans()
+
+    def submit(self, tx: Transaction) -> None:
+        try:
+            self.mempool.add(tx)
+        except RemoteProtocolError as error:
+            reason = f"the payment is refused ({error}): pay less, or a higher fee"
+            raise LocalProtocolError(reason) from error
+        self.ctx.emit(events.TransactionAccepted(tx.txid[::-1], None))
+        self._offer(tx, None)
+
+    def _try(self, peer: Peer, tx: Transaction) -> bool:
+        if tx.txid in self.mempool.waiting:
+            return False
+        try:
+            self.mempool.add(tx)
+        except RemoteProtocolError as error:
+            if error.reason not in EXCUSABLE:
+                raise
+            if error.reason == "missing-inputs":  # its parent may be on the way
+                self.orphans.put(tx.txid, (peer, tx))
+            self.ctx.emit(events.Refused(error.reason, peer.address, is_dropped=False))
+            return False
+        self.ctx.emit(events.TransactionAccepted(tx.txid[::-1], peer.address))
+        self._offer(tx, peer)
+        return True
+
+    def _offer(self, tx: Transaction, source: Peer | None) -> None:
+        if tx.txid in self.mempool.waiting:
+            for stream, peer in self.peers.items():
+                if peer is not source and peer.said.wants_transactions:
+                    self.ctx.send(stream, m.Inv(((m.TX, tx.txid),)))
+            if source is None:
+                self.ctx.after(REOFFER_S, lambda: self._offer(tx, None))
+
+    def _adopt_orphans(self) -> None:
+        def has_parents(txid: bytes) -> bool:
+            return all(
+                self.mempool.coin(x.spends) for x in self.orphans[txid][1].inputs
+            )
+
+        while txid := next(filter(has_parents, self.orphans), None):
+            peer, tx = self.orphans.pop(txid)
+            try:
+                self._try(peer, tx)
+            except RemoteProtocolError as error:  # blame the orphan's sender
+                self.node.peers.drop(peer, error.reason)

@@ -1,0 +1,113 @@
+"""Locking scripts and signatures: only a key's holder can spend what was paid to it.
+
+What it shows: a signature covers its transaction, so no relaying node can change where
+the money goes. It cannot prove that the payer did not sign a conflicting one.
+
+Source: Nakamoto 2008, section 2; BIP 143 for the newer digest.
+Simplified: there is no script interpreter. Standard scripts are recognized by pattern;
+a spend of any other is accepted in a block without a check, and is not relayed.
+Read next: ``wallet.py``.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from functools import lru_cache
+
+from msgspec.structs import replace
+
+from p2pkit.core.libraries import ecdsa_verify
+from p2pkit.systems.bitcoin.protocol.encoding import NO_HASH, sha256d, sized, uint
+from p2pkit.systems.bitcoin.protocol.ripemd import ripemd160
+from p2pkit.systems.bitcoin.protocol.transaction import Output, Transaction
+
+ANYONE = b"\x51"  # OP_TRUE
+NOBODY = re.compile(rb"\0|\0?\x6a.*", re.S)  # OP_FALSE; OP_RETURN and data
+TO_KEY = re.compile(rb"(\x21.{33}|\x41.{65})\xac", re.S)  # P2PK
+TO_HASH = re.compile(rb"\x76\xa9\x14.{20}\x88\xac", re.S)  # P2PKH
+TO_WITNESS = re.compile(rb"\0\x14.{20}", re.S)  # P2WPKH
+
+ALL, NONE, SINGLE, FORK_ID, ANYONE_CAN_PAY = 1, 2, 3, 0x40, 0x80
+"""A signature's last byte says which outputs and inputs it covers."""
+
+
+def key_hash(key: bytes) -> bytes:
+    return ripemd160(hashlib.sha256(key).digest())
+
+
+def lock_to(hashed: bytes) -> bytes:
+    """Return the P2PKH script: DUP HASH160 <hashed> EQUALVERIFY CHECKSIG."""
+    return b"\x76\xa9" + sized(hashed) + b"\x88\xac"
+
+
+def is_known(lock: bytes) -> bool:
+    shapes = (TO_HASH, TO_KEY, TO_WITNESS, NOBODY)
+    return lock == ANYONE or any(shape.fullmatch(lock) for shape in shapes)
+
+
+def unlocks(tx: Transaction, index: int, spent: Output, *, fork_id: bool) -> bool:
+    """Return whether an input satisfies the locking script of the output it spends."""
+    lock, (_, unlock, _, witness) = spent.lock, tx.inputs[index]
+    if not is_known(lock):
+        return True
+    if TO_WITNESS.fullmatch(lock) and not unlock:
+        stack, lock = list(witness), lock_to(lock[2:])
+    elif witness:
+        return False
+    else:
+        stack = _pushed(unlock)
+    match stack:
+        case [signature] if TO_KEY.fullmatch(lock):
+            key = lock[1:-1]
+        case [signature, key] if lock == lock_to(key_hash(key)):
+            pass
+        case _:
+            return lock == ANYONE
+    if not signature or bool(signature[-1] & FORK_ID) != fork_id:
+        return False
+    digest = new_digest if witness or fork_id else old_digest
+    signed = digest(tx, index, Output(spent.value, lock), signature[-1])
+    return _verify(key, signature[:-1], signed)
+
+
+_verify = lru_cache(1 << 15)(ecdsa_verify)  # once for the mempool and the block
+
+
+def _pushed(unlock: bytes) -> list[bytes]:
+    """Return the one or two values that a script pushes; none if it does more."""
+    stack: list[bytes] = []
+    while unlock and unlock[0] < min(76, len(unlock)) and len(stack) < 2:
+        stack.append(unlock[1 : 1 + unlock[0]])
+        unlock = unlock[1 + unlock[0] :]
+    return [] if unlock else stack
+
+
+def old_digest(tx: Transaction, index: int, spent: Output, kind: int) -> bytes:
+    """Return the legacy signature hash, with the locking script as the scriptSig."""
+    inputs = [one._replace(unlock=b"", witness=()) for one in tx.inputs]
+    own, outputs = inputs[index]._replace(unlock=spent.lock), tx.outputs
+    if kind & 31 in (NONE, SINGLE):
+        inputs, outputs = [one._replace(sequence=0) for one in inputs], ()
+    if kind & 31 == SINGLE:
+        if index >= len(tx.outputs):
+            return uint(1, 32)  # a bug in the original client, now consensus
+        outputs = (*[Output(-1, b"")] * index, tx.outputs[index])
+    inputs[index] = own
+    covered = (own,) if kind & ANYONE_CAN_PAY else tuple(inputs)
+    return sha256d(replace(tx, inputs=covered, outputs=outputs).pack() + uint(kind))
+
+
+def new_digest(tx: Transaction, index: int, spent: Output, kind: int) -> bytes:
+    """Return the BIP 143 signature hash (witnesses, Bitcoin SV); covers the amount."""
+    own, inputs = tx.inputs[index], () if kind & ANYONE_CAN_PAY else tx.inputs
+    fewer = {NONE: (), SINGLE: tx.outputs[index : index + 1]}
+    lists = (
+        [one.outpoint for one in inputs],
+        [uint(one.sequence) for one in inputs if kind & 31 not in fewer],
+        [one.pack() for one in fewer.get(kind & 31, tx.outputs)],
+    )
+    points, sequences, outputs = (sha256d(b"".join(x)) if x else NO_HASH for x in lists)
+    this = own.outpoint + sized(spent.lock) + uint(spent.value, 8) + uint(own.sequence)
+    end = outputs + uint(tx.locktime) + uint(kind)
+    return sha256d(uint(tx.version) + points + sequences + this + end)

@@ -1,0 +1,62 @@
+"""The trial of Bitcoin and its seeded bugs, for `p2pkit.harness.zoo`."""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from contextlib import suppress
+from typing import Any
+
+from p2pkit.cluster.nemesis import Chaos
+from p2pkit.core import RequestTimeout
+from p2pkit.faults.link import LONGEST_S
+from p2pkit.harness.safeguards import (
+    TakeOut,
+    disable,
+)
+from p2pkit.harness.trial import Trial
+from p2pkit.observe.verdict import Verdict
+from p2pkit.systems.bitcoin.protocol import COIN, Bitcoin
+
+
+def _one_ledger(run: Any) -> Verdict:
+    """Whether one more block ends all ties, and leaves the money that was mined."""
+    owners = [one.wallet_address() for one in run.alive]
+    with suppress(RequestTimeout):
+        run[0].mine()
+    run.advance(2 * LONGEST_S)
+    tip = run[0].tip()
+    books = [(x.tip(), sum(x.balance(owner, 1) for owner in owners)) for x in run.alive]
+    right = books.count((tip, 50 * COIN * tip.height))
+    detail = f"Heights and satoshis are {[(one.height, has) for one, has in books]}."
+    return Verdict("all have one chain, and its money", right, len(books), detail)
+
+
+def _mines_and_pays(rng: Any) -> Generator[Any, Any, None]:
+    own = yield "wallet_address"
+    while True:
+        yield "mine" if rng.random() < 0.6 else ("pay", own.result, COIN)
+
+
+WHOLE = {
+    "bitcoin": Trial(
+        Bitcoin,
+        _mines_and_pays,
+        [_one_ledger],
+        nodes=4,
+        rate_hz=3.0,
+        lasts_s=10.0,
+        chaos=Chaos(kill=1, cut=2, lasts_s=9.0),
+        topology="ring",
+        maturity=1,
+    ),
+}
+
+BUGS: dict[str, dict[str, TakeOut]] = {
+    "bitcoin": {
+        "follows the most work": disable("chain._reorganize", lambda _: ([], [])),
+        "rolls coins back": disable("chain.coins.disconnect"),
+        "asks for what it missed": disable("download.ask"),
+        "passes blocks on": disable("relay.announce", lambda *_, **__: None),
+        "calls lost peers": disable("joining._on_redial"),
+    },
+}

@@ -1,0 +1,20 @@
+"""Classifies Bitcoin's messages without decoding them."""
+
+from __future__ import annotations
+
+from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.wires.types import Types
+from p2pkit.observe.capture.wires.wire import Wire
+from p2pkit.systems.bitcoin.protocol.wire import KINDS as COMMANDS
+
+
+def types(payload: Stretches) -> Types:
+    """Return the type of each message, by the command that follows its magic."""
+    found = Types.unknown(len(payload))
+    names = {command: kind.__name__ for command, kind in COMMANDS.items()}
+    for command, name in (names | {b"tx": "Transaction"}).items():
+        found.codes[payload.has(4, command + b"\0")] = found.code(name)
+    return found
+
+
+WIRE = Wire("bitcoin", look=types)

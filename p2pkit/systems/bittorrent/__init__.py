@@ -1,0 +1,1 @@
+"""BitTorrent: a swarm of peers that download one file from each other."""

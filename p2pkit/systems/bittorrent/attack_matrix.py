@@ -1,0 +1,146 @@
+"""The rows of BitTorrent in the attack matrix: pollution, floods and free riding."""
+
+from __future__ import annotations
+
+from collections import deque
+from functools import partial
+from statistics import fmean
+from typing import Any
+
+from p2pkit.classroom.matrix.model import Arena, Attack, Outcome, attackers_share
+from p2pkit.core.driver import seeded
+from p2pkit.systems.bittorrent.attacks import FalseSeeder, Polluter, RequestFlooder
+from p2pkit.systems.bittorrent.protocol import BitTorrent, MemoryStore
+from p2pkit.systems.bittorrent.protocol.giving import Giving
+from p2pkit.systems.bittorrent.protocol.messages import Request
+from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
+from p2pkit.systems.bittorrent.protocol.pieces import Content, describe_bytes
+
+FILE_BYTES, PIECE_BYTES, UPLOAD = 1 << 20, 1 << 16, 100_000
+LEECHERS = 5
+
+LIMIT_S = 90.0
+"""A download that has not ended by then counts as taking this long."""
+
+
+class FirstComeFirstServed(Giving):
+    """Serves all requests in the order of their arrival, however many a peer sends."""
+
+    def __init__(self, *args: Any) -> None:
+        super().__init__(*args)
+        self.queue = deque[tuple[Neighbor, Request]]()
+
+    def on_request(self, peer: Neighbor, request: Request) -> None:
+        """Queue a request of an unchoked peer."""
+        if peer.am_choking:
+            self._reject(peer, request)
+            return
+        self.queue.append((peer, request))
+        if len(self.queue) == 1:
+            self._answer()
+
+    def _answer(self) -> None:
+        self.ctx.after(self._give(*self.queue[0]) / UPLOAD, self._next)
+
+    def _next(self) -> None:
+        self.queue.popleft()
+        if self.queue:
+            self._answer()
+
+
+def _accept(content: Content, index: int) -> bool:
+    content.pieces |= 1 << index
+    return True
+
+
+def _disarm(peer: Any, without: tuple[str, ...]) -> None:
+    """Remove defenses of a BitTorrent peer, which has no setting for them."""
+    exchange, content = peer.exchange, peer.exchange.content
+    if "hashes" in without:
+        content.verify = partial(_accept, content)
+    if "bans" in without:
+        exchange.getting._ban = lambda _: None
+    if "endgame" in without:
+        exchange.picker._endgame = lambda _: None
+    if "turns" in without:
+        exchange.giving = FirstComeFirstServed(
+            peer.ctx, peer.config, content, peer.peers, exchange.picker.copies
+        )
+
+
+def swarm(
+    seed: int,
+    attacked: bool,
+    kind: type,
+    without: tuple[str, ...],
+    count: int = 3,
+    **settings: Any,
+) -> Outcome:
+    """Let five leechers download among `count` attackers.
+
+    The harm is the share of pieces that are not right in the end, for polluters; for
+    the others it is the mean download time.
+    """
+    arena, data = Arena(seed), seeded(seed, "content").randbytes(FILE_BYTES)
+    torrent = describe_bytes("content", data, PIECE_BYTES)
+    seeder, *leechers = peers = [
+        arena.add(BitTorrent, max_upload=UPLOAD, **settings)
+        for _ in range(1 + LEECHERS)
+    ]
+    seeder.take_part(torrent, MemoryStore(data), (1 << torrent.count) - 1)
+    stores, done_s = [MemoryStore(FILE_BYTES) for _ in leechers], list[float]()
+    for peer, store in zip(leechers, stores, strict=True):
+        peer.take_part(torrent, store).then(lambda _: done_s.append(arena.sim.now()))
+    for peer in peers:
+        _disarm(peer, without)
+    for _ in range(count * attacked):
+        peers.append(arena.add(kind, attacks=True, max_upload=UPLOAD))
+        peers[-1].attack(torrent.magnet([seeder.ctx.me.address]))
+    arena.sim.advance(1)
+    for peer in leechers:
+        peer.meet([one.ctx.me.address for one in peers])
+    arena.sim.run_until(lambda: len(done_s) == LEECHERS, LIMIT_S - 1)
+    if kind is not Polluter:
+        return arena.outcome(fmean(done_s + [LIMIT_S] * (LEECHERS - len(done_s))))
+    starts = range(0, FILE_BYTES, PIECE_BYTES)
+    pieces = [(one.read(at, PIECE_BYTES), at) for one in stores for at in starts]
+    return arena.outcome(fmean(not data.startswith(*piece) for piece in pieces))
+
+
+def swarm_free_riding(seed: int, attacked: bool, **settings: Any) -> Outcome:
+    """Measure the share of a minute's data that goes to 4 free riders among 12."""
+    arena, data = Arena(seed), seeded(seed, "content").randbytes(4 * FILE_BYTES)
+    torrent, peers = describe_bytes("content", data, PIECE_BYTES), list[Any]()
+    for number in range(13):
+        rides = attacked and number > 8
+        rule = {"choking": "free-rider"} if rides else settings
+        upload = UPLOAD * (0.5 if peers else 1.5)
+        peer = arena.add(BitTorrent, attacks=rides, max_upload=upload, **rule)
+        if peers:
+            peer.take_part(torrent, MemoryStore(len(data)))
+        else:
+            peer.take_part(torrent, MemoryStore(data), (1 << torrent.count) - 1)
+        peer.meet([one.ctx.me.address for one in peers])
+        peers.append(peer)
+    arena.sim.advance(60)
+    return attackers_share(arena)
+
+
+TIME, TAKEN = "download time in seconds", "free riders' share of the data"
+TIMEOUT = {"patience_s": 60.0}
+
+ATTACKS = [
+    Attack("BitTorrent", "content pollution", "share of pieces that are wrong", swarm,
+           {"kind": Polluter, "without": ("hashes", "bans")},
+           {"piece hashes": {"without": ("bans",)}, "hashes and bans": {"without": ()}},
+           ["hashes and bans"], [Polluter]),
+    Attack("BitTorrent", "false seeders", TIME, swarm,
+           {"kind": FalseSeeder, "without": ("endgame",), "patience_s": 2 * LIMIT_S},
+           {"request timeout": TIMEOUT, "endgame": {"without": ()},
+            "both": {"without": (), **TIMEOUT}}, ["endgame", "both"], [FalseSeeder]),
+    Attack("BitTorrent", "request flooding", TIME, swarm,
+           {"kind": RequestFlooder, "without": ("turns",), "count": 1},
+           {"fair queuing": {"without": ()}}, ["fair queuing"], [RequestFlooder]),
+    Attack("BitTorrent", "free riding", TAKEN, swarm_free_riding,
+           {"choking": "generous"}, {"tit for tat": {"choking": "tit-for-tat"}}),
+]  # fmt: skip

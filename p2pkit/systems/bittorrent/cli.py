@@ -1,0 +1,379 @@
+"""`p2pkit get`, `play` and `node bittorrent`: download and seed files on disk."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+import secrets
+import sys
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppress
+from pathlib import Path
+from typing import Any, TypeVar
+from urllib.parse import quote
+
+from msgspec.structs import replace
+from tqdm import tqdm
+
+from p2pkit.cli.guard import say, warn
+from p2pkit.cli.node import (
+    NAME,
+    NodePlan,
+    Service,
+    near,
+    on_signals,
+    require_loopback,
+    run_loop,
+)
+from p2pkit.core import (
+    Address,
+    Crashed,
+    LocalProtocolError,
+    Operation,
+    P2PError,
+    Record,
+    TransportError,
+    format_address,
+    parse_address,
+)
+from p2pkit.net import Network
+from p2pkit.net.node import NetNode, stream_socket
+from p2pkit.systems.bittorrent.protocol import (
+    BitTorrent,
+    File,
+    Magnet,
+    Metainfo,
+    PieceRefused,
+    PieceVerified,
+)
+from p2pkit.systems.bittorrent.protocol.pieces import numbers
+from p2pkit.systems.bittorrent.protocol.untrusted import (
+    MAX_TORRENT_BYTES,
+    dictionary,
+    require_size,
+    shortened,
+)
+from p2pkit.systems.bittorrent.service.torrents import (
+    FileStore,
+    describe_path,
+    files_in,
+    open_store,
+    settle,
+    verified,
+)
+from p2pkit.systems.bittorrent.service.trackers import announcing, join_dht
+from p2pkit.systems.bittorrent.service.video import Videos
+from p2pkit.systems.bittorrent.service.web_seeds import WebSeed
+from p2pkit.systems.web import serving
+
+T = TypeVar("T")
+
+TICK_S = 0.5
+"""Interval between progress checks; a stall that lasts for two is reported."""
+
+EVERYWHERE = ("0.0.0.0", "::")
+MAX_WEB_SEEDS = 20
+
+
+class Problems:
+    """Prints each tracker or web seed problem once, and tracks permanent ones."""
+
+    def __init__(self) -> None:
+        self.lasting: set[str] = set()
+        self._shown: dict[str, str] = {}
+
+    def __call__(self, source: str, problem: str, is_lasting: bool) -> None:
+        """Handle a report; see `services.trackers.Report`."""
+        (self.lasting.add if is_lasting else self.lasting.discard)(source)
+        if problem and self._shown.get(source) != problem:
+            line = f"{source[:200]}: {problem}"  # both are untrusted input
+            warn("".join(one if one.isprintable() else "?" for one in line))
+        self._shown[source] = problem
+
+
+def prepare(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
+    """Hash a file or folder, and return a service that seeds it.
+
+    The plan's settings give the tracker to announce to, if any, and the torrent's
+    version; its contacts are DHT nodes.
+    """
+    if not share:
+        return lambda node: nullcontext({})
+    if len(share) > 1:
+        reason = "a node shares one torrent: put the files into one folder"
+        raise LocalProtocolError(reason)
+    path, config, tracker = share[0], plan.config, plan.config.announce
+    with _bar("reading", path.name) as bar:
+        files = _files_to_share(path.resolve())
+        metainfo, store = describe_path(
+            path.resolve(), bar.update, config.version, files
+        )
+    metainfo = replace(metainfo, announce=tracker)
+    torrent = _write_torrent(path.resolve(), metainfo)
+
+    @asynccontextmanager
+    async def seeding(node: NetNode) -> AsyncIterator[dict[str, Any]]:
+        node.protocol.take_part(metainfo, store, (1 << metainfo.count) - 1)
+        problems, address = Problems(), node.me.address
+        dht = join_dht(node, plan.bootstrap, problems)
+        magnet = metainfo.magnet([] if address[0] in EVERYWHERE else [address])
+        said = {"torrent": torrent, "magnet": magnet, "dht": format_address(dht)}
+        async with announcing(node, metainfo.trackers, problems):
+            yield {"event": "sharing", **said}
+
+    return seeding
+
+
+def _files_to_share(path: Path) -> list[File]:
+    """Return a folder's files; an earlier torrent without attributes keeps its hash."""
+    files, skipped = files_in(path)
+    for one in skipped:
+        warn(f"{one} is not shared: it is no readable file, or links out of the folder")
+    plain = [File(one.path, one.length) for one in files if one.link is None]
+    with suppress(P2PError, OSError):  # `_write_torrent` reports a conflicting file
+        earlier = _read_torrent(_beside(path)).files
+        if [replace(one, root=b"") for one in earlier if not one.is_padding] == plain:
+            return plain
+    return files
+
+
+def _beside(path: Path) -> Path:
+    return path.with_name(f"{shortened(path.name, 247)}.torrent")
+
+
+def _write_torrent(path: Path, metainfo: Metainfo) -> str:
+    """Write the torrent next to its content; never overwrite a third-party one."""
+    beside, torrent = _beside(path), metainfo.torrent()
+    if beside.exists() and beside.read_bytes() != torrent:
+        made_by = dictionary(beside.read_bytes()).get(b"created by")
+        if made_by != b"p2pkit":
+            reason = f"{beside} is there and not of p2pkit: move it, or share a copy"
+            raise LocalProtocolError(reason)
+    beside.write_bytes(torrent)
+    return str(beside)
+
+
+def run_get(
+    torrent: str,
+    folder: Path,
+    peers: Sequence[str],
+    bootstrap: Sequence[str],
+    *,
+    outside: bool,
+    http: str | None = None,
+) -> None:
+    """Download a torrent into a folder, resuming an earlier attempt.
+
+    With `http`, also serve media players at that address until a signal arrives.
+    """
+    wanted, door = _read(torrent), parse_address(http) if http else None
+    contacts = [parse_address(one) for one in peers]
+    if isinstance(wanted, Magnet):
+        contacts += wanted.peers
+    for note in wanted.notes:
+        warn(note)
+    nodes = [parse_address(one) for one in bootstrap]
+    seeds = isinstance(wanted, Metainfo) and not wanted.unknown and wanted.web_seeds
+    if not (contacts or wanted.trackers or nodes or seeds):
+        reason = (
+            f"{torrent[:60]} names no tracker or peer: add --peer HOST:PORT, or a node "
+            "of the DHT with --bootstrap HOST:PORT"
+        )
+        raise LocalProtocolError(reason)
+    for one in (*contacts, *nodes, door):
+        if one and not outside:
+            require_loopback(one)
+    folder.mkdir(parents=True, exist_ok=True)
+    getter = Getter(contacts, wanted.trackers, nodes, outside=outside, http=door)
+    try:
+        run_loop(lambda: getter.get(wanted, folder))
+    except asyncio.CancelledError:
+        raise KeyboardInterrupt from None
+
+
+def _read(torrent: str) -> Magnet | Metainfo:
+    if torrent.strip().lower().startswith("magnet:"):
+        return Magnet.read(torrent)
+    if re.fullmatch(r"[0-9a-fA-F]{40}", torrent) and not Path(torrent).exists():
+        return Magnet(bytes.fromhex(torrent))
+    return _read_torrent(Path(torrent))
+
+
+def _read_torrent(path: Path) -> Metainfo:
+    require_size(size := path.stat().st_size)
+    with path.open("rb") as file:  # a pipe or a device has no size
+        return Metainfo.read(file.read(size or MAX_TORRENT_BYTES + 1))
+
+
+class Getter:
+    """Downloads one torrent on a single node, and shows the progress.
+
+    `contacts`: initial peers. `trackers` and DHT `nodes`: sources of more peers.
+    `outside`: allow non-loopback addresses. `http`: the address to serve players at.
+    """
+
+    def __init__(
+        self,
+        contacts: Sequence[Address],
+        trackers: Sequence[str],
+        nodes: Sequence[Address],
+        *,
+        outside: bool,
+        http: Address | None = None,
+    ) -> None:
+        self.contacts, self.trackers, self.nodes = contacts, trackers, nodes
+        self.outside, self.http = outside, http
+        self._videos: Videos | None = None
+        self._servers = AsyncExitStack()
+        self._on_piece: Callable[[int], object] = lambda index: None
+        self._ended = asyncio.Event()
+        self._crash: Crashed | None = None
+        self._problems, self._is_searching = Problems(), False
+        self._sources = {f"tracker {url}" for url in trackers}
+
+    async def get(self, wanted: Magnet | Metainfo, folder: Path) -> None:
+        """Download into a folder, then print the path and the bytes fetched."""
+        listen = _own_address([*self.contacts, *self.nodes])
+        if self.outside:
+            listen = EVERYWHERE[":" in listen[0]], 0
+        seed, outside = secrets.randbits(64), self.outside
+        on_signals(asyncio.current_task().cancel)  # type: ignore[union-attr,arg-type]
+        async with (
+            Network(seed=seed, on_record=self._on_record, outside=outside) as network,
+            self._servers,
+        ):
+            node = network.add(NAME, BitTorrent, listen)
+            node.protocol.meet(self.contacts)
+            if isinstance(wanted, Metainfo) and not wanted.unknown:
+                metainfo = wanted
+            else:
+                metainfo = await self._learn(wanted, node)
+            store = self._servers.enter_context(open_store(metainfo, folder))
+            fetched = await self._fill(metainfo, store, node)
+            path, stopped = settle(metainfo, store), Operation[None]("play")
+            on_signals(lambda: stopped.finish(None))
+            sizes = {"bytes": metainfo.length, "fetched": fetched}
+            say(json.dumps({"event": "complete", "path": str(path), **sizes}))
+            if self.http:
+                await self._end_of(stopped, node.protocol)
+
+    async def _learn(self, wanted: Magnet | Metainfo, node: NetNode) -> Metainfo:
+        """Get the metadata from peers, or the piece layers that a torrent lacks."""
+        link = wanted.link() if isinstance(wanted, Metainfo) else wanted
+        learned = node.protocol.learn(link)
+        node.protocol.is_private = isinstance(wanted, Metainfo) and wanted.is_private
+        await self._search(node)
+        metainfo: Metainfo = await self._end_of(learned, node.protocol)
+        for note in metainfo.notes if link is wanted else ():
+            warn(note)
+        return replace(metainfo, web_seeds=wanted.web_seeds)
+
+    async def _serve(self, node: BitTorrent, http: Address) -> None:
+        """Start the HTTP server for players, and print the largest file's URL."""
+        videos = self._videos = Videos(node)
+        address = await self._servers.enter_async_context(serving(http, videos.answer))
+        largest = max(videos.files, key=lambda path: videos.files[path][1])
+        root = f"http://{format_address(address)}"
+        say(json.dumps({"event": "playing", "url": root + quote(largest), "all": root}))
+
+    async def _fill(self, metainfo: Metainfo, store: FileStore, node: NetNode) -> int:
+        """Download the missing pieces; return their total size in bytes."""
+        pieces = 0
+        if store.root.exists():
+            with _bar("verifying", metainfo.name, metainfo.length) as bar:
+                pieces = await verified(metainfo, store, bar.update)
+        there = sum(map(metainfo.piece_size, numbers(pieces)))
+        is_whole = pieces.bit_count() == metainfo.count
+        if is_whole and not self.http:
+            return 0
+        if not is_whole and not store.is_part:
+            reason = (
+                f"{store.root} is there and has other content: move it away, or choose "
+                "another folder"
+            )
+            raise LocalProtocolError(reason)
+        length = sum(map(metainfo.piece_size, range(metainfo.count)))
+        with _bar("getting", metainfo.name, length) as bar:
+            bar.update(there)
+            self._on_piece = lambda index: bar.update(metainfo.piece_size(index))
+            complete = node.protocol.take_part(metainfo, store, pieces)
+            if self.http:
+                bar.clear()
+                await self._serve(node.protocol, self.http)
+            await self._search(node)
+            for url in metainfo.web_seeds[:MAX_WEB_SEEDS]:
+                self._sources.add(f"web seed {url}")
+                serve = WebSeed(url, node, metainfo).serve(self._problems)
+                node.network.start(serve, f"gets {url}")
+            await self._end_of(complete, node.protocol)
+        return length - there
+
+    async def _search(self, node: NetNode) -> None:
+        """Start peer discovery through trackers and the DHT, if not yet started."""
+        if self._is_searching:
+            return
+        self._is_searching = True
+        trackers = announcing(node, self.trackers, self._problems)
+        await self._servers.enter_async_context(trackers)
+        if not node.protocol.is_private:
+            join_dht(node, self.nodes, self._problems)
+        elif self.nodes:
+            warn("--bootstrap is ignored: a private torrent does not use the DHT")
+
+    async def _end_of(self, operation: Operation[T], node: BitTorrent) -> T:
+        """Wait for a result, reporting stalls; fail when no source is left."""
+        self._ended.clear()
+        operation.then(lambda _: self._ended.set())
+        before = shown = ""
+        while not self._ended.is_set():
+            now = node.waits_for()
+            has_others = node.peers or node.known or (self.nodes and node.dht_port)
+            if now and not has_others and self._sources <= self._problems.lasting:
+                reason = (
+                    "no source is left for this torrent: fix the cause above, or add "
+                    "--peer HOST:PORT or --bootstrap HOST:PORT"
+                )
+                raise P2PError(reason)
+            if now and now == before != shown:
+                shown = now
+                warn(f"waits for {now}")
+            before = now
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._ended.wait(), TICK_S)
+        if self._crash is not None:
+            raise P2PError(self._crash.error.partition(": ")[2])
+        return operation.result
+
+    def _on_record(self, record: Record) -> None:
+        if isinstance(record.event, PieceVerified):
+            self._on_piece(record.event.index)
+            if self._videos:
+                self._videos.on_piece()
+        elif isinstance(record.event, PieceRefused):
+            senders = ", ".join(map(format_address, record.event.senders))
+            self._problems(f"peer {senders}", "sent a piece with a wrong hash", False)
+        elif isinstance(record.event, Crashed):
+            self._crash = record.event
+            self._ended.set()
+
+
+def _own_address(contacts: Sequence[Address]) -> Address:
+    """Return a random loopback address, if the system supports more than one.
+
+    Clients accept one connection per host, and some reject their own address.
+    """
+    shared = near(contacts)
+    if ":" not in shared[0]:
+        own = ".".join(["127", *(str(1 + secrets.randbelow(254)) for _ in range(3))]), 0
+        with suppress(TransportError), stream_socket(own):
+            return own
+    return shared
+
+
+def _bar(verb: str, name: str, length: int | None = None) -> tqdm[Any]:
+    """Return a progress bar, which is disabled outside a terminal."""
+    return tqdm(
+        desc=f"{verb} {name[:30]}", total=length, unit="B", unit_scale=True,
+        disable=None, file=sys.stderr,
+    )  # fmt: skip

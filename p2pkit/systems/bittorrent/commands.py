@@ -1,0 +1,45 @@
+"""What BitTorrent adds to the command line: ``play``, and its links for ``get``."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from p2pkit.cli.guard import guarded
+from p2pkit.cli.links import LinkHandler
+from p2pkit.cli.options import Bootstrap, Outside
+
+# A fallback, since a torrent file may have any name.
+LINKS = LinkHandler(
+    "a magnet link or torrent file",
+    lambda _: True,
+    "p2pkit.systems.bittorrent.cli:run_get",
+    is_fallback=True,
+)
+
+
+@guarded
+def play(
+    torrent: Annotated[str, typer.Argument(help="A magnet link, or a torrent file.")],
+    into: Annotated[Path, typer.Option(metavar="FOLDER", help="Destination folder.")],
+    http: Annotated[
+        str, typer.Option(metavar="HOST:PORT", help="Address to serve the player on.")
+    ] = "127.0.0.1:0",
+    peer: Annotated[
+        list[str] | None,
+        typer.Option(metavar="HOST:PORT", help="A peer to download from; repeatable."),
+    ] = None,
+    bootstrap: Bootstrap = None,
+    allow_outside: Outside = False,
+) -> None:
+    """Download a torrent while streaming it to a media player.
+
+    Prints the address to open, then serves and seeds until Ctrl-C.
+    """
+    from p2pkit.systems.bittorrent.cli import run_get
+
+    run_get(
+        torrent, into, peer or (), bootstrap or (), outside=allow_outside, http=http
+    )

@@ -1,0 +1,196 @@
+"""Swarm experiments in virtual time: how fast many peers can share one file.
+
+A single server needs N F / u seconds to send a file of F bytes to N peers. A swarm has
+only three lower bounds: the seeder must upload each byte once, the slowest link must
+download the whole file, and the total upload capacity must cover all downloads.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from math import inf
+from statistics import mean
+from typing import Any
+
+import msgspec
+
+from p2pkit.core.driver import seeded
+from p2pkit.faults import Bandwidth, Constant, Link, Only, Plan
+from p2pkit.sim import SimNode, Simulation
+from p2pkit.systems.bittorrent.protocol import BitTorrent, BitTorrentConfig, MemoryStore
+from p2pkit.systems.bittorrent.protocol.messages import Choking, Picking
+from p2pkit.systems.bittorrent.protocol.pieces import describe_bytes
+
+LOOK_S = 5.0
+"""Interval at which the peers' interest is sampled."""
+
+LIMIT_S = 100_000.0
+PORT = 6881
+
+FILLED = 0.97
+"""Share of the upload bandwidth used for blocks; the rest is for other messages."""
+
+
+class Spread(msgspec.Struct, frozen=True):
+    """The results of one swarm run."""
+
+    # The lower bound on the distribution time, see `swarm_bound_s`
+    bound_s: float
+    # Each leecher's completion time, or infinity; free riders are last
+    times_s: tuple[float, ...]
+    # Share of the time that a leecher has a piece that another lacks, measured once the
+    # seeder has sent each piece
+    interest: float
+
+
+def server_bound_s(size: float, peers: int, server: float) -> float:
+    """Return the distribution time of one server that uploads `server` bytes/s.
+
+    Examples
+    --------
+    >>> server_bound_s(size=1e6, peers=30, server=1e5)
+    300.0
+    """
+    return peers * size / server
+
+
+def swarm_bound_s(
+    size: float, server: float, uploads: Sequence[float], slowest: float = float("inf")
+) -> float:
+    """Return the lower bound on the distribution time of any swarm.
+
+    `size`: bytes of the file. `server`: the seeder's upload rate, in bytes/s.
+    `uploads`: the leechers' upload rates. `slowest`: the lowest download rate of
+    any leecher.
+
+    References
+    ----------
+    .. [1] J. Kurose, K. Ross, "Computer Networking", section 2.5.
+
+    Examples
+    --------
+    >>> swarm_bound_s(size=1e6, server=1e5, uploads=[1e5] * 30)
+    10.0
+    """
+    together = len(uploads) * size / (server + sum(uploads))
+    return max(size / server, size / slowest, together)
+
+
+def spread(
+    leechers: int = 16,
+    size: int = 4_000_000,
+    upload: float = 100_000,
+    server: float | None = None,
+    picking: Picking = "rarest-first",
+    choking: Choking = "tit-for-tat",
+    free_riders: int = 0,
+    leaves: float | None = None,
+    seed: int = 7,
+) -> Spread:
+    """Distribute a file from one seeder to all leechers; return the results.
+
+    Parameters
+    ----------
+    leechers : int
+        Number of leechers; all start at once.
+    size : int
+        File size in bytes.
+    upload : float
+        Upload rate of each leecher, in bytes/s; downloads are unlimited.
+    server : float, optional
+        Upload rate of the seeder; by default `upload`.
+    picking, choking : str
+        The strategies of all peers, see `BitTorrentConfig`.
+    free_riders : int
+        Number of leechers that upload nothing.
+    leaves : float, optional
+        When the seeder leaves, as a multiple of its time to upload the file once.
+    seed : int
+        The random seed.
+    """
+    server = server or upload
+    line = Link(latency=Constant(0.02), bandwidth=Bandwidth(upload))
+    wider = Link(latency=Constant(0.02), bandwidth=Bandwidth(server))
+    rules = [Only(wider, sources=[("127.1.0.1", PORT)])]
+    sim = Simulation(seed=seed, faults=Plan(rules, line))
+    data = seeded(seed, "content").randbytes(size)
+    metainfo = describe_bytes("content", data, piece_length=1 << 16)
+    nodes = []
+    for i in range(leechers + 1):
+        rule = "free-rider" if i > leechers - free_riders else choking
+        most = FILLED * (upload if i else server)
+        config = BitTorrentConfig(picking=picking, choking=rule, max_upload=most)
+        name, listen = f"n{i:02}", (f"127.1.0.{i + 1}", PORT)
+        nodes.append(sim.add(name, BitTorrent, listen, config=config))
+    peers = [one.protocol for one in nodes]
+    done_s: dict[int, float] = {}
+    peers[0].take_part(metainfo, MemoryStore(data), (1 << metainfo.count) - 1)
+    for i, peer in enumerate(peers[1:]):
+        ended = peer.take_part(metainfo, MemoryStore(size))
+        ended.then(lambda _, i=i: done_s.setdefault(i, sim.now()))
+        peer.meet([one.ctx.me.address for one in peers[: i + 1]])
+    seen: list[float] = []
+    leaves_s = LIMIT_S if leaves is None else leaves * size / server
+    while len(done_s) < leechers and sim.now() < LIMIT_S:
+        if sim.now() >= leaves_s:
+            nodes[0].stop()
+            if len({one.exchange.content.pieces for one in peers[1:]}) == 1:
+                break  # all have the same pieces; the rest are lost
+        sim.advance(LOOK_S)
+        if sim.now() > size / server:
+            seen += _interest([one.inspect() for one in peers[1:]])
+    times_s = tuple(done_s.get(i, inf) for i in range(leechers))
+    bound_s = swarm_bound_s(size, server, [upload] * (leechers - free_riders))
+    return Spread(bound_s, times_s, mean(seen) if seen else 1.0)
+
+
+def steady_interest(
+    leechers: int = 8,
+    size: int = 4_000_000,
+    upload: float = 20_000,
+    picking: Picking = "rarest-first",
+    seed: int = 7,
+) -> float:
+    """Return the share of time that a leecher has a piece that another lacks.
+
+    The swarm is in a steady state: peers arrive one by one, `leechers` of them per
+    minimum download time, and leave when complete. One seeder with the same bandwidth
+    stays. All select pieces, of 16 KiB, by the same rule.
+
+    References
+    ----------
+    .. [1] A. Legout, G. Urvoy-Keller, P. Michiardi, "Rarest First and Choke Algorithms
+       Are Enough", IMC 2006: 80 peers of 20 kB/s, each uploading to 4 at a time.
+    """
+    line = Link(latency=Constant(0.02), bandwidth=Bandwidth(upload))
+    sim = Simulation(seed=seed, faults=Plan((), line))
+    data = seeded(seed, "content").randbytes(size)
+    metainfo = describe_bytes("content", data, piece_length=1 << 14)
+    config = BitTorrentConfig(picking=picking, max_upload=FILLED * upload)
+    gap_s = size / upload / leechers
+    looks = max(1, round(gap_s / LOOK_S))
+    there, seen = list[SimNode](), list[float]()  # the seeder is the first
+    for i in range(2 * leechers + 1):
+        listen, known = (f"127.1.0.{i + 1}", PORT), [one.me.address for one in there]
+        there.append(sim.add(f"n{i:03}", BitTorrent, listen, config=config))
+        peer = there[-1].protocol
+        if i:
+            peer.take_part(metainfo, MemoryStore(size))
+            peer.meet(known)
+        else:
+            peer.take_part(metainfo, MemoryStore(data), (1 << metainfo.count) - 1)
+        for _ in range(looks):
+            sim.advance(gap_s / looks)
+            if i > leechers:
+                seen += _interest([one.protocol.inspect() for one in there[1:]])
+            for one in [one for one in there[1:] if one.protocol.complete.done]:
+                one.stop()
+                there.remove(one)
+    return mean(seen)
+
+
+def _interest(seen: Sequence[dict[str, Any]]) -> Iterator[float]:
+    """Yield for each leecher the share of the others that have a piece it lacks."""
+    for one in seen:
+        if one["leechers"] and one["pieces"] < one["count"]:
+            yield one["interesting"] / one["leechers"]

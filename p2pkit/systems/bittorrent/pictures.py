@@ -1,0 +1,48 @@
+"""Pictures of a swarm: which peer received which piece, and when."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from p2pkit.core import LocalProtocolError, Record
+from p2pkit.core.libraries import load
+from p2pkit.systems.bittorrent.protocol import PieceVerified
+from p2pkit.view.picture import WAVE
+from p2pkit.view.plots import axes_or_new
+from p2pkit.view.text import literal
+
+if TYPE_CHECKING:
+    from matplotlib.axes import Axes
+
+from p2pkit.view.figures import say
+
+
+def pieces(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
+    """Draw a piece map: when each peer of a swarm received each piece.
+
+    `trace` comes from a `BitTorrent` cluster, during or after the download. As in the
+    live view, rows are peers and columns are pieces; earlier pieces are darker and
+    missing ones white. The initial seeder has no row.
+    """
+    found = [
+        (one.node, one.event.index, one.at_s)
+        for one in trace
+        if isinstance(one.event, PieceVerified)
+    ]
+    if not found:
+        reason = "no piece has come yet: have a node share something, others fetch it"
+        raise LocalProtocolError(reason)
+    names = sorted({node for node, _, _ in found})
+    count = 1 + max(index for _, index, _ in found)
+    times = [[math.nan] * count for _ in names]
+    for node, index, at_s in found:
+        times[names.index(node)][index] = at_s - found[0][2]
+    ax = axes_or_new(ax)
+    ramp = load("matplotlib.colors", "view").LinearSegmentedColormap
+    colors = ramp.from_list("wave", WAVE)
+    drawn = ax.imshow(times, aspect="auto", cmap=colors, interpolation="nearest")
+    ax.figure.colorbar(drawn, ax=ax, label="seconds after the first")
+    ax.set_yticks(range(len(names)), list(map(literal, names)), fontsize=7)
+    return say(ax, "", "piece", "peer")

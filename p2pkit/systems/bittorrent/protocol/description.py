@@ -1,0 +1,236 @@
+"""BitTorrent and its tracker: actions, scene and tables, see `core.description`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import partial
+from hashlib import sha1, shake_128
+from typing import Any
+
+from p2pkit.core import (
+    Address,
+    Operation,
+    Requests,
+    RequestTimeout,
+)
+from p2pkit.core.description import (
+    WORDS,
+    Actor,
+    Description,
+    PanelTable,
+    Peer,
+    Scene,
+    Script,
+    Stage,
+)
+from p2pkit.protocols.scripts import star
+from p2pkit.systems.bittorrent.protocol import udp_tracker as udp
+from p2pkit.systems.bittorrent.protocol.getting import PieceVerified
+from p2pkit.systems.bittorrent.protocol.messages import Choking, Picking
+from p2pkit.systems.bittorrent.protocol.node import BitTorrent
+from p2pkit.systems.bittorrent.protocol.pieces import (
+    BLOCK_BYTES,
+    MemoryStore,
+    describe_bytes,
+)
+from p2pkit.systems.bittorrent.protocol.tracker import Tracker, TrackerConfig
+
+PIECES = 48
+"""Pieces of the sample file, one block each."""
+
+
+def download(node: Actor) -> Script:
+    """Download the swarm's torrent; another node seeds a sample if there is none."""
+    stage = node.stage
+    links = yield [one.apply(_magnet) for one in stage.alive]
+    if not (link := next(filter(None, links), None)):
+        seeder = stage.pick(one for one in stage.alive if one.index != node.index)
+        link = yield seeder.apply(_seed)
+    began_s = stage.now()
+    yield node.apply(_join, link)
+    yield node.apply(_completion)
+    return f"{node} has the whole file after {stage.now() - began_s:.1f} s."
+
+
+def set_strategy(
+    node: Actor, choking: Choking = "free-rider", picking: Picking = "rarest-first"
+) -> Script:
+    """Change whom this node unchokes and which piece it requests next."""
+    yield node.use(choking=choking, picking=picking)
+    return f"{node} now uses {choking} choking and {picking} piece selection."
+
+
+def _seed(node: BitTorrent) -> str:
+    data = shake_128(b"sample").digest(PIECES * BLOCK_BYTES)
+    torrent = describe_bytes("sample.bin", data, BLOCK_BYTES)
+    node.take_part(torrent, MemoryStore(data), (1 << PIECES) - 1)
+    return _magnet(node)
+
+
+def _magnet(node: BitTorrent) -> str:
+    held = node.exchange
+    return held.content.metainfo.magnet([node.ctx.me.address]) if held else ""
+
+
+def _join(node: BitTorrent, link: str) -> None:
+    if node.metadata is None:
+        node.fetch(link)
+
+
+def _completion(node: BitTorrent) -> Operation[int]:
+    return node.complete
+
+
+def _start_swarm(stage: Stage) -> Script:
+    stage.memory["link"] = link = yield stage[0].apply(_seed)
+    yield [one.apply(_join, link) for one in stage.alive[1:]]
+
+
+def _keep_downloading(stage: Stage) -> Script:
+    """Replace a finished downloader by an empty one, and wait for verified pieces."""
+    nodes = [one for one in stage.alive if one.index]
+    states = yield [one.inspect() for one in nodes]
+    done = [x for x, it in zip(nodes, states, strict=True) if it["role"] == "seeder"]
+    said = ""
+    if len(done) > len(nodes) // 3:
+        node = stage.pick(done)
+        yield node.kill()
+        yield node.restart()
+        yield node.apply(_join, stage.memory["link"])
+        said = f"; {node} finished, left and rejoined empty"
+    yield 0.5
+    pieces = yield from stage.until(lambda: stage.events(PieceVerified), "a piece")
+    return f"{len(dict(pieces))} leechers verified {len(pieces)} pieces{said}."
+
+
+def _tables(node: BitTorrent) -> Iterator[PanelTable]:
+    rows = (
+        (
+            Peer(one.address or one.stream),
+            one.pieces.bit_count(),
+            _state(one.am_choking, one.peer_interested),
+            _state(one.peer_choking, one.am_interested),
+        )
+        for one in sorted(node.peers.values(), key=lambda one: one.am_choking)
+    )
+    yield PanelTable(
+        "Choke state", ("peer", "pieces", "upload to it", "download from it"), rows
+    )
+
+
+def _state(is_choked: bool, is_interested: bool) -> str:
+    return ("choked" if is_choked else "unchoked") + ", interested" * is_interested
+
+
+class Announcer(Tracker):
+    """A tracker that is also a UDP client (BEP 15), so that a scene has both sides."""
+
+    def __init__(self, ctx: Any, config: TrackerConfig | None = None) -> None:
+        super().__init__(ctx, config)
+        self.requests = Requests(ctx, resend_s=0.5, timeout_s=4.0)
+
+    def announce(
+        self, tracker: Address, infohash: bytes, left: int
+    ) -> Operation[udp.Announced]:
+        """Get a connection id from a tracker, then announce a torrent there."""
+        operation, me = Operation[udp.Announced]("announce"), self.ctx.me
+
+        def give_up() -> None:
+            operation.fail(RequestTimeout("the tracker does not answer: restart it"))
+
+        def on_connected(reply: Any) -> None:
+            def request(tid: bytes) -> udp.Announce:
+                peer_id, port = me.id.to_bytes(20, "big"), me.address[1]
+                return udp.Announce(
+                    reply.connection, tid, infohash, peer_id, downloaded=0, left=left,
+                    uploaded=0, event=0, host=0, key=0, want=-1, port=port,
+                )  # fmt: skip
+
+            self.requests.ask(tracker, request, operation.finish, give_up)
+
+        connect = partial(udp.Connect, udp.FIRST)
+        self.requests.ask(tracker, connect, on_connected, give_up)
+        return operation
+
+    def receive(self, sender: Address, message: Any) -> None:
+        """Handle a tracker's reply, or a client's request."""
+        if not isinstance(message, udp.Connected | udp.Announced):
+            super().receive(sender, message)
+        elif pending := self.requests.settle(sender, message.tid):
+            pending.on_reply(message)
+
+
+def announce(node: Actor, torrent: str = "amber", as_seeder: bool = False) -> Script:
+    """Announce a torrent at the tracker n00 and receive its other peers."""
+    tracker, infohash = node.stage[0], sha1(torrent.encode()).digest()
+    reply = yield node.announce(tracker.address, infohash, 0 if as_seeder else 1)
+    return (
+        f"{node} announced {torrent!r}; {tracker} lists {reply.seeders} seeders and "
+        f"{reply.leechers} leechers."
+    )
+
+
+def _announce(stage: Stage) -> Script:
+    node = stage.pick(one for one in stage.alive if one.index)
+    return announce(node, stage.rng.choice(WORDS[:3]), node.index % 4 == 0)
+
+
+def _tracker_tables(node: Tracker) -> Iterator[PanelTable]:
+    rows = ((key, [Peer(one) for one in peers]) for key, peers in node.torrents.items())
+    yield PanelTable("Swarms", ("infohash", "peers"), rows)
+
+
+_TRACKER = Description(
+    title="BitTorrent tracker",
+    summary="Peers announce their torrents to the tracker, n00, over UDP and "
+    "receive the addresses of other peers in each swarm.",
+    hints=(
+        "Select n00 and point at a swarm to see its peers.",
+        "Kill n00: no peer can find a swarm any more.",
+    ),
+    actions=(),
+    scene=Scene(protocol=Announcer),
+    tables=_tracker_tables,
+    colors=("Announce", "Announced", "Connect", "Connected"),
+    wire="p2pkit.systems.bittorrent.wire:TRACKER",
+    layers="scapy.packet:Raw",
+)
+
+DESCRIPTIONS = {
+    BitTorrent: Description(
+        title="BitTorrent",
+        summary="Leechers trade the pieces of a file, rarest first, and upload to the "
+        "peers that upload to them; n00 is the first seeder.",
+        hints=(
+            "Select a leecher to see which peers it chokes and which choke it.",
+            "Make a leecher a free rider and compare its progress with the others.",
+            "Kill n00: the swarm finishes if every piece has a copy somewhere.",
+        ),
+        actions=(download, set_strategy),
+        scene=Scene(
+            _keep_downloading,
+            _start_swarm,
+            concurrency=1,
+            nodes=12,
+            options={"max_upload": 4.0 * BLOCK_BYTES, "round_s": 2.0},
+        ),
+        tables=_tables,
+        colors=("Request", "Piece", "Choke", "Unchoke"),
+        layout="circle",
+        service="p2pkit.systems.bittorrent.cli:prepare",
+        wire="p2pkit.systems.bittorrent.wire:WIRE",
+        layers="p2pkit.observe.capture.layers.bittorrent:BitTorrent",
+    ),
+    Tracker: _TRACKER,
+    Announcer: replace(
+        _TRACKER,
+        actions=(announce,),
+        scene=Scene(
+            _announce,
+            period_s=0.5,
+            nodes=12,
+            options=lambda nodes: {"topology": star(nodes)},
+        ),
+    ),
+}

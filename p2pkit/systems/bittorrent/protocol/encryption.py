@@ -1,0 +1,184 @@
+"""Message stream encryption, for peers that refuse plaintext connections.
+
+What it shows: two peers agree on a secret over a public channel, and an observer
+without the infohash cannot even recognize BitTorrent. This hides the protocol from the
+network but does not authenticate the peer, so piece hashes are still needed.
+Source: Message Stream Encryption, as clients implement it: a Diffie-Hellman key
+exchange, then RC4. We try plaintext first, and encryption if the peer disconnects.
+Read first: ``messages.py``. Read next: ``node.py``, which supplies the infohashes.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable, Generator
+from hashlib import sha1
+
+from p2pkit.core import RemoteProtocolError
+from p2pkit.core.libraries import rc4
+from p2pkit.systems.bittorrent.protocol.messages import (
+    MAX_MESSAGE_BYTES,
+    OPENING,
+    PeerFraming,
+    Secret,
+)
+
+PRIME = int(
+    "FFFFFFFFFFFFFFFFC90FDAA22168C234C4C6628B80DC1CD129024E088A67CC74020BBEA63B139B22"
+    "514A08798E3404DDEF9519B3CD3A431B302B0A6DF25F14374FE1356D6D51C245E485B576625E7EC6"
+    "F44C42E9A63A36210000000000090563",
+    16,
+)
+KEY_BYTES, MOST_PADDING = 96, 512
+
+CHECK = bytes(8)
+"""The verification constant, which each end decrypts first to confirm the key."""
+
+OPEN, HIDDEN = 1, 2
+"""The crypto methods for the stream after the handshake: plaintext or RC4."""
+
+HEAD = struct.Struct("!IH")
+"""The crypto method field, and the length of the padding that follows."""
+
+Cipher = Callable[[bytes], bytes]
+Steps = Generator[list[bytes], None, None]
+
+
+class PeerStream:
+    """The framing of one stream, which encrypts it if either end requires that.
+
+    It runs the key exchange itself. From its node it needs only the infohashes and
+    random bytes, which it requests and receives as `Secret` messages.
+    """
+
+    def __init__(self) -> None:
+        self._framing = PeerFraming()
+        self._steps: Steps | None = self._agree()
+        self._is_begun = False  # we have sent plaintext
+        self._inbox, self._clear = bytearray(), bytearray()
+        self._mine = self._theirs = 0  # our private key and the peer's public key
+        self._names: list[bytes] = []
+        self._held = b""  # buffered until the key exchange allows sending
+        self._encrypt: Cipher | None = None
+        self._decrypt: Cipher = bytes
+
+    def start(self) -> PeerStream:
+        """Return a new framing for another stream."""
+        return PeerStream()
+
+    def resume(self) -> PeerFraming:
+        """Return the framing for a capture that joins a stream after its handshake."""
+        return self._framing
+
+    def wrap(self, payload: bytes) -> bytes:
+        """Return the bytes to write for one message."""
+        secret = Secret.read(payload)
+        if secret is not None:
+            return self._answer(secret) if self._steps is not None else b""
+        data = self._framing.wrap(payload)
+        if not self._mine:
+            self._is_begun = True
+            return data
+        if self._encrypt is None:
+            self._held += data
+            return b""
+        return self._encrypt(data)
+
+    def split(self, buffer: bytearray) -> list[bytes]:
+        """Take the complete messages off the front of `buffer`."""
+        if self._steps is not None and not self._mine and not self._theirs:
+            if len(buffer) < len(OPENING[:4]):
+                return []
+            is_open = buffer.startswith(OPENING[:4]) or self._is_begun
+            # A length without a handshake is an error of a plain peer, not a key.
+            if is_open or int.from_bytes(buffer[:4], "big") <= MAX_MESSAGE_BYTES:
+                self._steps = None
+        if self._steps is None and self._encrypt is None:
+            return self._framing.split(buffer)
+        self._inbox += buffer
+        buffer.clear()
+        if self._steps is not None:
+            for found in self._steps:
+                return found
+            self._steps = None
+        self._clear += self._decrypt(bytes(self._inbox))
+        self._inbox.clear()
+        return self._framing.split(self._clear)
+
+    def _answer(self, secret: Secret) -> bytes:
+        """Return our next message in the key exchange."""
+        if self._mine:
+            return self._prove() if self._encrypt is None else self._held
+        number, padding = secret.chance[:20], secret.chance[20:]
+        self._mine = int.from_bytes(number, "big") | 1
+        self._names = [
+            secret.names[at : at + 20] for at in range(0, len(secret.names), 20)
+        ]
+        return pow(2, self._mine, PRIME).to_bytes(KEY_BYTES, "big") + padding
+
+    def _hash(self, word: bytes, name: bytes = b"") -> bytes:
+        shared = pow(self._theirs, self._mine, PRIME).to_bytes(KEY_BYTES, "big")
+        return sha1(word + shared + name).digest()
+
+    def _mark(self, name: bytes) -> bytes:
+        """Return a hash that identifies a torrent without revealing it to others."""
+        pairs = zip(sha1(b"req2" + name).digest(), self._hash(b"req3"), strict=True)
+        return bytes(one ^ other for one, other in pairs)
+
+    def _prove(self) -> bytes:
+        """Return the proof of key and torrent, followed by the buffered data."""
+        held, self._held = self._held, b""
+        name = held[28:48]  # the infohash in our handshake
+        self._encrypt = rc4(self._hash(b"keyA", name))
+        self._decrypt = rc4(self._hash(b"keyB", name))
+        said = CHECK + HEAD.pack(OPEN | HIDDEN, 0) + len(held).to_bytes(2, "big") + held
+        return self._hash(b"req1") + self._mark(name) + self._encrypt(said)
+
+    def _agree(self) -> Steps:
+        """Parse the peer's half of the key exchange; yield to wait for more data."""
+        is_caller = bool(self._mine)
+        self._theirs = int.from_bytes((yield from self._take(KEY_BYTES)), "big")
+        yield [Secret.ASKED]
+        if is_caller:
+            yield from self._find(self._decrypt(CHECK))
+            way, padding = HEAD.unpack(
+                self._decrypt((yield from self._take(HEAD.size)))
+            )
+            self._decrypt((yield from self._take(padding)))
+        else:
+            yield from self._find(self._hash(b"req1"))
+            mark = yield from self._take(20)
+            name = next((one for one in self._names if self._mark(one) == mark), None)
+            if name is None:
+                raise RemoteProtocolError("another torrent")
+            self._decrypt = rc4(self._hash(b"keyA", name))
+            encrypt = rc4(self._hash(b"keyB", name))
+            self._decrypt((yield from self._take(len(CHECK))))
+            ways, padding = HEAD.unpack(
+                self._decrypt((yield from self._take(HEAD.size)))
+            )
+            self._decrypt((yield from self._take(padding)))
+            length = self._decrypt((yield from self._take(2)))
+            first = yield from self._take(int.from_bytes(length, "big"))
+            self._clear += self._decrypt(first)
+            way = HIDDEN if ways & HIDDEN else OPEN
+            self._held, self._encrypt = encrypt(CHECK + HEAD.pack(way, 0)), encrypt
+        if way == OPEN:
+            self._encrypt = self._decrypt = bytes
+        if not is_caller:
+            yield [Secret.ASKED, *self._framing.split(self._clear)]
+
+    def _take(self, size: int) -> Generator[list[bytes], None, bytes]:
+        while len(self._inbox) < size:
+            yield []
+        found = bytes(self._inbox[:size])
+        del self._inbox[:size]
+        return found
+
+    def _find(self, mark: bytes) -> Steps:
+        """Consume input through `mark`, which follows variable-length padding."""
+        while (at := self._inbox.find(mark)) < 0:
+            if len(self._inbox) > MOST_PADDING + len(mark):
+                raise RemoteProtocolError("another key")
+            yield []
+        del self._inbox[: at + len(mark)]

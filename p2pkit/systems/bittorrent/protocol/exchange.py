@@ -1,0 +1,138 @@
+"""The piece exchange between one peer and its neighbors, in both directions.
+
+What it shows: each message of BEP 3, and its effect on the receiver.
+Read first: ``getting.py``, ``giving.py``. Read next: ``node.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from p2pkit.core import Address, Context, Event
+from p2pkit.systems.bittorrent.protocol import messages as m
+from p2pkit.systems.bittorrent.protocol.getting import Getting
+from p2pkit.systems.bittorrent.protocol.giving import Giving
+from p2pkit.systems.bittorrent.protocol.messages import BitTorrentConfig
+from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
+from p2pkit.systems.bittorrent.protocol.pieces import Content, from_bits, to_bits
+
+MOST_SUGGESTED = 10
+"""Maximum earlier piece suggestions kept per peer, in addition to the newest."""
+
+
+class Completed(Event, frozen=True):
+    """The download is complete."""
+
+    infohash: bytes
+    length: int
+
+
+class Exchange:
+    """One peer's downloading and uploading of a torrent whose metadata it has.
+
+    Parameters
+    ----------
+    ctx, config
+        The node's driver and settings.
+    content : Content
+        The torrent's data, and which pieces we have.
+    neighbors : dict of Address to Neighbor
+        The connected peers, by stream; maintained by the node.
+    ban : callable
+        Called with a neighbor that sends corrupt data.
+    """
+
+    def __init__(
+        self,
+        ctx: Context,
+        config: BitTorrentConfig,
+        content: Content,
+        neighbors: dict[Address, Neighbor],
+        ban: Callable[[Neighbor], None],
+    ) -> None:
+        self.ctx, self.content, self.neighbors = ctx, content, neighbors
+        self.getting = Getting(ctx, config, content, neighbors, ban)
+        self.picker = self.getting.picker
+        self.giving = Giving(ctx, config, content, neighbors, self.picker.copies)
+
+    def use(self, config: BitTorrentConfig) -> None:
+        """Switch to new settings."""
+        self.getting.config = self.giving.config = config
+        self.picker.choose = config.picking
+        self.giving.choker.rule = config.choking
+
+    def greet(self, peer: Neighbor) -> None:
+        """Send our bitfield, as the first message after the handshake."""
+        has, count = self.content.pieces, self.content.metainfo.count
+        if peer.is_fast and not (has and self.content.missing):
+            self.ctx.send(peer.stream, m.HaveAll() if has else m.HaveNone())
+        elif has:
+            self.ctx.send(peer.stream, m.Bitfield(to_bits(has, count)))
+
+    def receive(self, peer: Neighbor, message: Any) -> None:
+        """Handle one message from a neighbor."""
+        known, count = self.content.known, self.content.metainfo.count
+        match message:
+            case m.Piece():
+                if self.getting.on_piece(peer, message):
+                    self._tell(message.index)
+            case m.Request():
+                self.giving.on_request(peer, message)
+            case m.Have(index):
+                self._on_pieces(peer, 1 << known(index))
+            case m.Bitfield(bits):
+                self._on_pieces(peer, from_bits(bits, count))
+            case m.HaveAll():
+                self._on_pieces(peer, self.content.all)
+            case m.Choke():
+                self.getting.on_choke(peer)
+            case m.Unchoke():
+                peer.peer_choking = False
+                self.getting.ask(peer)
+            case m.Interested():
+                peer.peer_interested = True
+                self.giving.fill_slots()
+            case m.NotInterested():
+                peer.peer_interested = False
+            case m.SuggestPiece(index):
+                peer.suggested = [*peer.suggested[-MOST_SUGGESTED:], known(index)]
+            case m.RejectRequest(index, begin, length):
+                self.getting.on_reject(peer, m.Request(index, begin, length))
+            case m.Cancel(index, begin, length):
+                self.giving.on_cancel(peer, m.Request(index, begin, length))
+            case m.HashRequest():
+                self.giving.on_hash_request(peer, message)
+            # The remaining messages are hints, which we ignore.
+
+    def on_round(self) -> None:
+        """Run the periodic upload and download work, every ten seconds."""
+        self.giving.on_round()
+        self.getting.on_round()
+
+    def forget(self, peer: Neighbor) -> None:
+        """Handle a neighbor's disconnection."""
+        self.getting.forget(peer)
+        self.giving.forget(peer)
+
+    def _on_pieces(self, peer: Neighbor, pieces: int) -> None:
+        """Record a neighbor's pieces, and update our interest and requests."""
+        self.picker.count(pieces & ~peer.pieces, 1)
+        peer.pieces |= pieces
+        self._be_interested(peer)
+        self.getting.ask(peer)
+
+    def _tell(self, index: int) -> None:
+        """Announce a newly verified piece to all neighbors."""
+        for peer in self.neighbors.values():
+            self.ctx.send(peer.stream, m.Have(index))
+            self._be_interested(peer)
+        if not self.content.missing:
+            metainfo = self.content.metainfo
+            self.ctx.emit(Completed(metainfo.infohash, metainfo.length))
+
+    def _be_interested(self, peer: Neighbor) -> None:
+        wanted = bool(peer.pieces & self.content.missing)
+        if wanted != peer.am_interested:
+            peer.am_interested = wanted
+            self.ctx.send(peer.stream, m.Interested() if wanted else m.NotInterested())

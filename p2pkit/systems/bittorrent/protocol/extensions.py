@@ -1,0 +1,243 @@
+"""The extension protocol: additional messages, numbered by each peer.
+
+What it shows: two extensions make an infohash sufficient. Peer exchange spreads
+addresses, so one peer leads to all; metadata exchange sends the info dictionary. No
+trust is needed, because a false dictionary has a different hash.
+Source: BEP 10 (the extension protocol), BEP 11 (peer exchange), BEP 9 (metadata from
+peers). Metadata comes from one peer at a time, so that bad data has a known sender.
+Read next: ``node.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import lru_cache
+from ipaddress import ip_address
+from typing import Any
+
+from p2pkit.core import Address, Context, RemoteProtocolError
+from p2pkit.core.libraries import bencode
+from p2pkit.systems.bittorrent.protocol import lenient
+from p2pkit.systems.bittorrent.protocol.messages import Extended
+from p2pkit.systems.bittorrent.protocol.metainfo import Magnet
+from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
+from p2pkit.systems.bittorrent.protocol.untrusted import MAX_TORRENT_BYTES
+
+INTRODUCTION = 0
+OURS = {"ut_metadata": 1, "ut_pex": 2}
+"""The message ids that peers must use for the extensions that they send us."""
+
+MOST_TOLD = 50
+"""Maximum peers in one peer exchange message (BEP 11)."""
+
+MOST_OWED = 200
+"""Maximum pipelined requests that we advertise; their blocks fit a stream's queue."""
+
+
+def introduction(port: int, metadata_bytes: int) -> Extended:
+    """Return our extension handshake.
+
+    `port` is our listening port. `metadata_bytes` is the length of the torrent's info
+    dictionary, or 0 while it is unknown.
+    """
+    said = {
+        b"m": {name.encode(): number for name, number in OURS.items()},
+        b"p": port,
+        b"reqq": MOST_OWED,
+        b"v": b"p2pkit",
+    }
+    if metadata_bytes:
+        said[b"metadata_size"] = metadata_bytes
+    return Extended(INTRODUCTION, bencode(said))
+
+
+def read_introduction(peer: Neighbor, payload: bytes) -> int:
+    """Apply a peer's extension handshake; return its metadata size, or 0 if absent."""
+    said = _dictionary(payload)
+    numbers = said.get(b"m", {})
+    # A later handshake lists only changes, and 0 turns an extension off.
+    for name in OURS if isinstance(numbers, dict) else ():
+        if _is_within(numbers.get(name.encode()), 1, 255):
+            peer.numbers[name] = numbers[name.encode()]
+        elif name.encode() in numbers:
+            peer.numbers.pop(name, None)
+    if _is_within(said.get(b"reqq"), 1, 1 << 16):
+        peer.max_requests = said[b"reqq"]
+    if peer.address is None and _is_within(said.get(b"p"), 1, 65_535):
+        peer.address = peer.stream[0], said[b"p"]
+    size = said.get(b"metadata_size", 0)
+    return int(size) if _is_within(size, 1, 1 << 30) else 0
+
+
+def peers_message(number: int, peers: Iterable[Address]) -> Extended:
+    """Return a peer exchange message, using the receiver's extension id `number`."""
+    four, six = packed(peers)
+    said = {b"added": four, b"added.f": bytes(len(four) // FOUR), b"dropped": b""}
+    if six:
+        said |= {b"added6": six, b"added6.f": bytes(len(six) // SIX)}
+    return Extended(number, bencode(said))
+
+
+def read_peers(payload: bytes) -> list[Address]:
+    """Return the peers listed in a peer exchange message."""
+    said, found = _dictionary(payload), list[Address]()
+    for name, size in (b"added", FOUR), (b"added6", SIX):
+        added = said.get(name, b"")
+        if not isinstance(added, bytes) or len(added) % size:
+            raise RemoteProtocolError("malformed peers")
+        found += unpacked(added, size)
+    return found[:MOST_TOLD]
+
+
+FOUR, SIX = 6, 18
+"""Size in bytes of a compact IPv4 and IPv6 peer, including the two-byte port."""
+
+
+def unpacked(peers: bytes, size: int = FOUR) -> list[Address]:
+    """Decode a compact peer list with `size` bytes per peer, as trackers also use.
+
+    Examples
+    --------
+    >>> unpacked(bytes.fromhex("7f0000011ae1"))
+    [('127.0.0.1', 6881)]
+    """
+    starts = range(0, len(peers) - size + 1, size)
+    return [_unpacked(peers[at : at + size]) for at in starts]
+
+
+def packed(peers: Iterable[Address]) -> tuple[bytes, bytes]:
+    """Encode peers as two compact lists, one for IPv4 and one for IPv6."""
+    found = {FOUR: b"", SIX: b""}
+    for one in map(_packed, peers):
+        found[len(one)] += one
+    return found[FOUR], found[SIX]
+
+
+@lru_cache(1 << 12)  # the same few addresses are encoded again and again
+def _packed(peer: Address) -> bytes:
+    return ip_address(peer[0].partition("%")[0]).packed + peer[1].to_bytes(2, "big")
+
+
+@lru_cache(1 << 12)
+def _unpacked(peer: bytes) -> Address:
+    return str(ip_address(peer[:-2])), int.from_bytes(peer[-2:], "big")
+
+
+def _dictionary(payload: bytes) -> dict[bytes, Any]:
+    said = lenient.decode(payload)
+    if not isinstance(said, dict):
+        raise RemoteProtocolError("no dictionary")
+    return said
+
+
+def _is_within(value: Any, least: int, most: int) -> bool:
+    return type(value) is int and least <= value <= most
+
+
+# Metadata exchange: fetching a magnet link's info dictionary from a peer that has it.
+
+NAME = "ut_metadata"
+PART_BYTES = 1 << 14
+REQUEST, DATA, REJECT = 0, 1, 2
+
+
+class Metadata:
+    """A torrent's info dictionary, served to peers or fetched from them.
+
+    `ctx` is the node's driver. `link` has the expected hash. `info` is the dictionary,
+    or empty if it must be fetched; `on_known` is then called with it. `ban` is called
+    with a neighbor that sends a corrupt one.
+    """
+
+    def __init__(
+        self,
+        ctx: Context,
+        link: Magnet,
+        info: bytes,
+        on_known: Callable[[bytes], None],
+        ban: Callable[[Neighbor], None],
+    ) -> None:
+        self.ctx, self.link, self.info = ctx, link, info
+        self._on_known, self._ban = on_known, ban
+        self.teachers: dict[Neighbor, int] = {}  # peers that have it, and its size
+        self._got = bytearray()  # received from the first of them
+        self._got_before = 0  # bytes received when the last round began
+
+    def meet(self, peer: Neighbor, size: int) -> None:
+        """Record that a neighbor offers the dictionary, and its size."""
+        if NAME not in peer.numbers:
+            self.forget(peer)
+        elif not self.info and 0 < size <= MAX_TORRENT_BYTES:
+            is_first = not self.teachers
+            self.teachers.setdefault(peer, size)
+            if is_first:
+                self._ask()
+
+    def forget(self, peer: Neighbor) -> None:
+        """Drop a neighbor as a source; if it was in use, restart with the next."""
+        is_first = peer is next(iter(self.teachers), None)
+        self.teachers.pop(peer, None)
+        if is_first:
+            self._got.clear()
+            self._ask()
+
+    def on_round(self) -> None:
+        """Switch to the next source if the current one sent nothing this round."""
+        if self.teachers and len(self._got) == self._got_before:
+            peer, size = next(iter(self.teachers.items()))
+            self.forget(peer)
+            self.meet(peer, size)  # move it to the back
+        self._got_before = len(self._got)
+
+    def receive(self, peer: Neighbor, payload: bytes) -> None:
+        """Handle one message of the extension."""
+        said, end = lenient.value_at(payload, 0)
+        kind, part = (
+            (said.get(b"msg_type"), said.get(b"piece"))
+            if isinstance(said, dict)
+            else (None, None)
+        )
+        if type(part) is not int or part < 0:
+            raise RemoteProtocolError("malformed metadata")
+        is_teacher = not self.info and peer is next(iter(self.teachers), None)
+        if kind == REQUEST:
+            self._answer(peer, part)
+        elif kind == DATA and is_teacher and part * PART_BYTES == len(self._got):
+            self._on_data(peer, payload[end:])
+        elif kind == REJECT and is_teacher:
+            self.forget(peer)
+
+    def _ask(self) -> None:
+        """Request the next part from the current source."""
+        for peer in self.teachers:
+            part = len(self._got) // PART_BYTES
+            self._say(peer, {b"msg_type": REQUEST, b"piece": part})
+            return
+
+    def _answer(self, peer: Neighbor, part: int) -> None:
+        data = self.info[part * PART_BYTES : (part + 1) * PART_BYTES]
+        if NAME not in peer.numbers:
+            raise RemoteProtocolError("extension not announced")
+        if data:
+            said = {b"msg_type": DATA, b"piece": part, b"total_size": len(self.info)}
+            self._say(peer, said, data)
+        else:
+            self._say(peer, {b"msg_type": REJECT, b"piece": part})
+
+    def _on_data(self, peer: Neighbor, data: bytes) -> None:
+        left = self.teachers[peer] - len(self._got)
+        if len(data) != min(left, PART_BYTES):
+            self._ban(peer)
+            return
+        self._got += data
+        if left > len(data):
+            self._ask()
+        elif not self.link.fits(bytes(self._got)):
+            self._ban(peer)
+        else:
+            self.info = bytes(self._got)
+            self.teachers.clear()
+            self._on_known(self.info)
+
+    def _say(self, peer: Neighbor, said: dict[bytes, int], data: bytes = b"") -> None:
+        self.ctx.send(peer.stream, Extended(peer.numbers[NAME], bencode(said) + data))

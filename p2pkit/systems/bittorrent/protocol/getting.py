@@ -1,0 +1,201 @@
+"""Downloading: requesting blocks from neighbors and verifying them.
+
+What it shows: pipelining keeps a link busy, by sending the next request before the last
+response arrives. A hash per piece makes it safe to download from untrusted peers.
+Source: BEP 3; B. Cohen, "Incentives Build Robustness in BitTorrent", 2003, section 2.3.
+Read first: ``picking.py``. Read next: ``choking.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from p2pkit.core import Address, Context, Event
+from p2pkit.systems.bittorrent.protocol import messages as m
+from p2pkit.systems.bittorrent.protocol.messages import BitTorrentConfig
+from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
+from p2pkit.systems.bittorrent.protocol.picking import Picker
+from p2pkit.systems.bittorrent.protocol.pieces import Content, blocks
+
+AHEAD_BYTES, AHEAD_PIECES = 1 << 20, 4
+"""The read-ahead window after a playhead: the larger of these two limits."""
+
+
+class PieceVerified(Event, frozen=True):
+    """A piece arrived and passed its hash check; `missing` pieces remain."""
+
+    index: int
+    missing: int
+
+
+class PieceRefused(Event, frozen=True):
+    """A piece from `senders` failed its hash check and will be downloaded again."""
+
+    index: int
+    senders: tuple[Address, ...]
+
+
+class Getting:
+    """The download side of one peer: it requests blocks and verifies pieces.
+
+    `ctx` and `config` are the node's driver and settings, `content` its data, and
+    `neighbors` its peers by stream. `ban` is called with one that sends corrupt data.
+    """
+
+    def __init__(
+        self,
+        ctx: Context,
+        config: BitTorrentConfig,
+        content: Content,
+        neighbors: dict[Address, Neighbor],
+        ban: Callable[[Neighbor], None],
+    ) -> None:
+        self.ctx, self.config, self.content = ctx, config, content
+        self.neighbors, self._ban = neighbors, ban
+        ask_for = partial(blocks, content.metainfo)
+        self.picker = Picker(
+            content.missing, content.metainfo.count, ask_for, config.picking, ctx.rng
+        )
+        self._senders: dict[int, dict[m.Request, Neighbor]] = {}  # per partial piece
+        # For corrupt pieces from several peers: each block's sender, request and hash.
+        self._evidence: dict[int, list[tuple[Neighbor, m.Request, bytes]]] = {}
+        self._doubled: set[m.Request] = set()  # requested twice, as in endgame mode
+
+    def ask(self, peer: Neighbor) -> None:
+        """Fill a neighbor's request pipeline, unless it is choking us."""
+        while not peer.peer_choking and len(peer.owed) < peer.depth:
+            request = self.picker.next(peer)
+            if request is None:
+                return
+            if not peer.owed:
+                peer.heard_s = self.ctx.now()  # its timeout starts now
+                if self._is_owed(request):
+                    self._doubled.add(request)
+            peer.owed[request] = self.ctx.now()
+            self.ctx.send(peer.stream, request)
+
+    def seek(self, places: Sequence[int]) -> None:
+        """Prioritize data after these offsets; re-request overdue blocks at them."""
+        size, missing = self.content.metainfo.piece_length, self.content.missing
+        heads = [at // size for at in places]
+        ahead = range(max(AHEAD_PIECES, AHEAD_BYTES // size))
+        near = (head + step for head in heads for step in ahead)
+        self.picker.urgent = [one for one in near if missing >> one & 1]
+        late_s = self.ctx.now() - 3 * self.config.queue_s
+        for peer in self.neighbors.values():
+            for request, asked_s in peer.owed.items():
+                is_late = asked_s < late_s and request not in self._doubled
+                if is_late and request.index in heads:
+                    self._doubled.add(request)
+                    self.picker.give_back(request)
+        self._ask_idle()
+
+    def _is_owed(self, request: m.Request) -> bool:
+        return any(request in one.owed for one in self.neighbors.values())
+
+    def on_piece(self, peer: Neighbor, message: m.Piece) -> bool:
+        """Store a missing block; return whether it completes a verified piece."""
+        request = m.Request(message.index, message.begin, len(message.block))
+        asked_s, is_whole = peer.owed.pop(request, None), False
+        is_welcome = asked_s is not None or request.index not in self.picker.spoiled
+        if is_welcome and self.picker.take(request):
+            peer.got += request.length
+            peer.heard_s = self.ctx.now()
+            self.content.write(request, message.block)
+            self._senders.setdefault(request.index, {})[request] = peer
+            if request in self._doubled:
+                self._cancel(request)
+            if self.picker.is_full(request.index):
+                is_whole = self._check(request.index)
+        if asked_s is not None:
+            self._pace(peer, self.ctx.now() - asked_s)
+            self.ask(peer)
+        return is_whole
+
+    def _pace(self, peer: Neighbor, waited_s: float) -> None:
+        """Deepen the pipeline after a fast response; shorten it after a slow one."""
+        if waited_s < self.config.queue_s:
+            most = min(peer.max_requests, self.config.max_requests)
+            peer.depth = min(peer.depth + 1, most)
+        elif waited_s > 2 * self.config.queue_s:
+            peer.depth = max(peer.depth - 1, 2)
+
+    def _cancel(self, request: m.Request) -> None:
+        self._doubled.discard(request)
+        for other in self.neighbors.values():
+            if other.owed.pop(request, None) is not None:
+                cancel = m.Cancel(request.index, request.begin, request.length)
+                self.ctx.send(other.stream, cancel)
+
+    def on_choke(self, peer: Neighbor) -> None:
+        """Handle being choked by a neighbor."""
+        peer.peer_choking = True
+        self.picker.leave(peer)
+        if not peer.is_fast:  # with BEP 6, each request is rejected explicitly
+            self._release(peer)
+
+    def on_round(self) -> None:
+        """Time out the outstanding requests to neighbors that have gone silent."""
+        for peer in self.neighbors.values():
+            if peer.owed and self.ctx.now() - peer.heard_s > self.config.patience_s:
+                peer.depth = 2
+                self._release(peer)
+            peer.got_before, peer.got = peer.got, 0
+            self.ask(peer)
+
+    def forget(self, peer: Neighbor) -> None:
+        """Handle a disconnection: request its outstanding blocks from others."""
+        peer.peer_choking = True  # in case a caller still holds a reference
+        self._release(peer)
+        self.picker.count(peer.pieces, -1)
+
+    def on_reject(self, peer: Neighbor, request: m.Request) -> None:
+        """Handle a rejected request by making the block available to other peers."""
+        # Ask this peer again only after its next block, or in the next round. An
+        # immediate retry would loop forever with a peer that always rejects.
+        if peer.owed.pop(request, None) is not None:
+            self.picker.give_back(request)
+            self._ask_idle(peer)
+
+    def _release(self, peer: Neighbor) -> None:
+        """Return a neighbor's outstanding requests to the picker."""
+        self.picker.leave(peer)
+        for request in peer.owed:
+            self.picker.give_back(request)
+        peer.owed.clear()
+        self._ask_idle(peer)
+
+    def _ask_idle(self, but: Neighbor | None = None) -> None:
+        """Send requests to the neighbors that have none outstanding."""
+        for other in self.neighbors.values():
+            if other is not but and not other.owed:
+                self.ask(other)
+
+    def _check(self, index: int) -> bool:
+        """Verify a complete piece; restart its download if it is corrupt."""
+        is_good = self.content.verify(index)
+        self.picker.end(index, is_good=is_good)
+        sent = self._senders.pop(index)
+        if is_good:
+            self.ctx.emit(PieceVerified(index, self.content.missing.bit_count()))
+            for peer, request, digest in self._evidence.pop(index, ()):
+                if digest != self.content.digest(request):
+                    self._ban(peer)
+        else:
+            self._blame(index, sent)
+            self._ask_idle()
+        return is_good
+
+    def _blame(self, index: int, sent: dict[m.Request, Neighbor]) -> None:
+        """Ban a corrupt piece's only sender; if several, keep hashes to compare."""
+        senders = list(dict.fromkeys(sent.values()))
+        self.ctx.emit(PieceRefused(index, tuple(one.stream for one in senders)))
+        if len(senders) == 1:
+            self._ban(senders[0])
+            return
+        self.picker.spoiled.add(index)
+        self._evidence[index] = [
+            (peer, request, self.content.digest(request))
+            for request, peer in sent.items()
+        ]

@@ -1,0 +1,187 @@
+"""Uploading: serving the requests of unchoked peers, one at a time.
+
+What it shows: all uploads share one link. So a peer serves few at a time, and a seeder,
+which must send each piece once, suggests those that no other peer has yet.
+Source: BEP 3; BEP 6 for suggestions and refusals.
+Read first: ``choking.py``. Read next: ``exchange.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from p2pkit.core import Address, Context, RemoteProtocolError
+from p2pkit.systems.bittorrent.protocol import messages as m
+from p2pkit.systems.bittorrent.protocol.choking import Choker
+from p2pkit.systems.bittorrent.protocol.messages import BitTorrentConfig
+from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
+from p2pkit.systems.bittorrent.protocol.pieces import BLOCK_BYTES, Content
+
+MOST_ASKED, ANSWERED_AT_ONCE = 2_000, 64
+"""Maximum queued requests per peer, and requests served per batch (a megabyte)."""
+
+
+AHEAD_BYTES = 4 * BLOCK_BYTES
+"""Data suggested to a newly unchoked peer (at least two pieces): its first requests."""
+
+MOST_LATE_S = 0.5
+"""Maximum backlog that a rate-limited peer makes up after a scheduling delay."""
+
+
+class Giving:
+    """The upload side of one peer: it chokes, unchokes and serves requests.
+
+    `ctx` and `config` are the node's driver and settings, `content` its data, and
+    `neighbors` its peers by stream. `copies` counts the neighbors that have each piece.
+    """
+
+    def __init__(
+        self,
+        ctx: Context,
+        config: BitTorrentConfig,
+        content: Content,
+        neighbors: dict[Address, Neighbor],
+        copies: Sequence[int],
+    ) -> None:
+        self.ctx, self.config, self.content = ctx, config, content
+        self.neighbors, self.copies = neighbors, copies
+        self.choker = Choker(config.choking, config.slots, ctx.rng)
+        # Peers with requests, in serving order
+        self._waiting: dict[Neighbor, None] = {}
+        self._is_answering = False
+        self._ahead = max(2, AHEAD_BYTES // content.metainfo.piece_length)
+        self._due_s = 0.0  # when the rate limit allows the next block
+        self._ungiven = [] if content.missing else list(range(len(copies)))
+        ctx.rng.shuffle(self._ungiven)
+
+    def on_request(self, peer: Neighbor, request: m.Request) -> None:
+        """Queue a request, or reject it."""
+        self.content.known(request.index)
+        if request.length > BLOCK_BYTES or len(peer.asked) >= MOST_ASKED:
+            raise RemoteProtocolError("asks for too much")
+        if peer.am_choking:
+            self._reject(peer, request)
+            return
+        # Requests queued before a choke are still served: half a piece is useless.
+        if not peer.asked:
+            self._waiting[peer] = None
+        peer.asked[request] = None
+        if not self._is_answering:
+            self._is_answering, self._due_s = True, self.ctx.now()
+            self.ctx.after(0.0, self._answer)
+
+    def on_cancel(self, peer: Neighbor, request: m.Request) -> None:
+        """Drop a queued request; with BEP 6 it must still get an answer."""
+        if request in peer.asked:
+            del peer.asked[request]
+            self._reject(peer, request)
+
+    def on_hash_request(self, peer: Neighbor, asked: m.HashRequest) -> None:
+        """Send version 2 hashes; block-level ones only to unchoked peers."""
+        found = self.content.hashes(asked, with_blocks=not peer.am_choking)
+        said = asked.root, asked.base, asked.index, asked.length, asked.proofs
+        answer = m.Hashes(*said, found) if found else m.HashReject(*said)
+        self.ctx.send(peer.stream, answer)
+
+    def _answer(self) -> None:
+        """Serve a batch of requests round-robin, and schedule the next batch.
+
+        Streams flush between calls, so one batch must fit in a stream's queue. With a
+        rate limit a batch is one block, so our own requests never queue behind uploads.
+        """
+        limit, sent = self.config.max_upload, 0
+        for _ in range(1 if limit else ANSWERED_AT_ONCE):
+            peer = next(iter(self._waiting), None)
+            if peer is None:
+                break
+            del self._waiting[peer]
+            if peer.asked:
+                request = next(iter(peer.asked))
+                del peer.asked[request]
+                sent += self._give(peer, request)
+            if peer.asked:
+                self._waiting[peer] = None  # move it to the back
+        self._is_answering = bool(sent or self._waiting)
+        if self._is_answering:
+            now_s = self.ctx.now()
+            late_s = min(max(0.0, now_s - self._due_s), MOST_LATE_S)
+            self._due_s = now_s - late_s + (sent / limit if limit else 0.0)
+            self.ctx.after(max(0.0, self._due_s - now_s), self._answer)
+
+    def _give(self, peer: Neighbor, request: m.Request) -> int:
+        """Send a block or reject the request; return the number of bytes sent."""
+        block = self.content.read(request)
+        if not block:
+            self._reject(peer, request)
+            return 0
+        self.ctx.send(peer.stream, m.Piece(request.index, request.begin, block))
+        if not request.begin:
+            peer.offered.pop(request.index, None)
+            if not peer.am_choking:  # a choked peer could not request it
+                self._suggest(peer)
+        return len(block)
+
+    def _reject(self, peer: Neighbor, request: m.Request) -> None:
+        if peer.is_fast:
+            no = m.RejectRequest(request.index, request.begin, request.length)
+            self.ctx.send(peer.stream, no)
+
+    def _suggest(self, peer: Neighbor) -> None:
+        """Suggest a piece that no neighbor has yet.
+
+        A seeder must send each piece once, and any duplicate before then delays the
+        whole swarm. Leechers that choose independently often choose the same piece.
+        """
+        if not (self._ungiven and peer.is_fast):
+            return
+        wanted = {one.index for other in self._waiting for one in other.asked}
+        while self._ungiven:
+            index = self._ungiven.pop()
+            if not self.copies[index] and index not in wanted:
+                self.ctx.send(peer.stream, m.SuggestPiece(index))
+                peer.offered[index] = None
+                return
+
+    def _take_back(self, peer: Neighbor) -> None:
+        """Withdraw a choked peer's unrequested suggestions, for use with others."""
+        asked = {request.index for request in peer.asked}
+        for index in [one for one in peer.offered if one not in asked]:
+            del peer.offered[index]
+            self._ungiven.append(index)
+
+    def fill_slots(self) -> None:
+        """Unchoke interested peers while upload slots are free."""
+        if self.choker.rule == "free-rider":
+            return
+        peers = self.neighbors.values()
+        free = self.config.slots - sum(
+            not one.am_choking and one.peer_interested for one in peers
+        )
+        waiting = [one for one in peers if one.peer_interested and one.am_choking]
+        for peer in waiting[: max(0, free)]:
+            self._set_choking(peer, is_choking=False)
+
+    def on_round(self) -> None:
+        """Run the choking algorithm and apply its choice."""
+        is_seeder = not self.content.missing
+        chosen = self.choker.choose(self.neighbors.values(), is_seeder=is_seeder)
+        for peer in self.neighbors.values():
+            self._set_choking(peer, is_choking=peer not in chosen)
+
+    def forget(self, peer: Neighbor) -> None:
+        """Handle a neighbor's disconnection, which frees its upload slot."""
+        self._ungiven += peer.offered
+        peer.asked.clear()
+        if not peer.am_choking:
+            self.fill_slots()
+
+    def _set_choking(self, peer: Neighbor, *, is_choking: bool) -> None:
+        if peer.am_choking != is_choking:
+            peer.am_choking = is_choking
+            if not is_choking:
+                peer.unchoked_s = self.ctx.now()
+                for _ in range(self._ahead):
+                    self._suggest(peer)
+            else:
+                self._take_back(peer)
+            self.ctx.send(peer.stream, m.Choke() if is_choking else m.Unchoke())

@@ -1,0 +1,186 @@
+"""Picking: which block to ask a peer for next.
+
+What it shows: rarest first. A piece that few have is fetched, and so spread, before its
+last holder leaves; and peers whose pieces differ always have something to trade.
+Source: B. Cohen, "Incentives Build Robustness in BitTorrent", 2003, section 2.4: strict
+priority, rarest first and endgame. Left out: the first piece is not picked at random.
+For a player, the pieces just ahead of it go first (A. Vlavianos et al., "BiToS", 2006).
+Read next: ``getting.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from p2pkit.core import Rng
+from p2pkit.systems.bittorrent.protocol.messages import Picking, Request
+from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
+from p2pkit.systems.bittorrent.protocol.pieces import numbers
+
+Choice = Callable[[Sequence[int], Sequence[int], Rng], int]
+"""A piece selection strategy; `copies` counts the peers that have each piece."""
+
+
+def rarest_first(pieces: Sequence[int], copies: Sequence[int], rng: Rng) -> int:
+    """Return a random piece among those that the fewest peers have."""
+    fewest = min(copies[one] for one in pieces)
+    return rng.choice([one for one in pieces if copies[one] == fewest])
+
+
+def at_random(pieces: Sequence[int], copies: Sequence[int], rng: Rng) -> int:
+    """Return a piece chosen uniformly at random."""
+    return rng.choice(pieces)
+
+
+def in_order(pieces: Sequence[int], copies: Sequence[int], rng: Rng) -> int:
+    """Return the piece with the lowest index."""
+    return pieces[0]
+
+
+CHOICES: dict[Picking, Choice] = {
+    "rarest-first": rarest_first,
+    "random": at_random,
+    "in-order": in_order,
+}
+
+
+class Begun:
+    """A partially downloaded piece, and the peer that it is being fetched from."""
+
+    def __init__(self, requests: Sequence[Request], source: Neighbor) -> None:
+        self.source: Neighbor | None = source
+        self.count = len(requests)
+        self.missing = dict.fromkeys(reversed(requests))
+        self.free = dict(self.missing)  # not requested yet, in reverse order
+
+
+class Picker:
+    """The blocks that one peer still has to request.
+
+    `lacking` are the missing pieces, of `count` in all. `blocks` returns the requests
+    that make up a piece, and `choose` selects the next piece, using `rng`. `copies` is
+    the number of neighbors that have each piece.
+    """
+
+    def __init__(
+        self,
+        lacking: int,
+        count: int,
+        blocks: Callable[[int], list[Request]],
+        choose: Picking,
+        rng: Rng,
+    ) -> None:
+        self.fresh, self.blocks = lacking, blocks  # fresh: not started
+        self.choose, self.rng = choose, rng
+        self.copies = [0] * count
+        self.begun: dict[int, Begun] = {}
+        self.spoiled: set[int] = set()  # corrupt once; now fetched from a single peer
+        self.urgent: Sequence[int] = ()  # pieces that a player needs next, in order
+
+    def next(self, peer: Neighbor) -> Request | None:
+        """Return the next block to request from a peer, or None.
+
+        First finish pieces that this peer began or that others abandoned, since only
+        complete pieces can be shared. Then take its suggestions: it knows which pieces
+        it has not yet sent to any peer. Pieces in progress with other peers come last,
+        because a seeder's bandwidth is wasted on what many peers have.
+        """
+        request = self._for_player(peer) or self._unfinished(peer, (peer, None))
+        while request is None and peer.suggested and self.choose == "rarest-first":
+            if peer.pieces & self.fresh & 1 << (index := peer.suggested.pop(0)):
+                request = self._begin(index, peer)
+        if request is None and (found := numbers(peer.pieces & self.fresh)):
+            index = CHOICES[self.choose](found, self.copies, self.rng)
+            request = self._begin(index, peer)
+        request = request or self._unfinished(peer, None)
+        return request or (None if peer.owed else self._endgame(peer))
+
+    def _may_send(self, peer: Neighbor, index: int) -> bool:
+        piece = self.begun.get(index) if index in self.spoiled else None
+        is_reserved = piece is not None and piece.source not in (peer, None)
+        return bool(peer.pieces >> index & 1) and not is_reserved
+
+    def _for_player(self, peer: Neighbor) -> Request | None:
+        """Return the first free block near a playhead; peers share these pieces."""
+        for index in self.urgent:
+            if self._may_send(peer, index):
+                if self.fresh >> index & 1:
+                    return self._begin(index, peer)
+                if index in self.begun and self.begun[index].free:
+                    return self.begun[index].free.popitem()[0]
+        return None
+
+    def _unfinished(
+        self, peer: Neighbor, sources: tuple[Neighbor | None, ...] | None
+    ) -> Request | None:
+        """Return a block of a piece in progress with one of these peers, or any."""
+        for index, piece in self.begun.items():
+            is_fit = piece.free and (sources is None or piece.source in sources)
+            if is_fit and self._may_send(peer, index):
+                piece.source = piece.source or peer
+                return piece.free.popitem()[0]
+        return None
+
+    def _begin(self, index: int, peer: Neighbor) -> Request:
+        self.fresh ^= 1 << index
+        self.begun[index] = piece = Begun(self.blocks(index), peer)
+        return piece.free.popitem()[0]
+
+    def leave(self, peer: Neighbor) -> None:
+        """Note that a peer stopped sending, so that others finish its pieces."""
+        for piece in self.begun.values():
+            if piece.source is peer:
+                piece.source = None
+
+    def _endgame(self, peer: Neighbor) -> Request | None:
+        """Return a block already requested from another peer (endgame mode).
+
+        Once all blocks are requested, one slow peer would delay completion, so idle
+        peers are asked as well.
+        """
+        if self.fresh or any(piece.free for piece in self.begun.values()):
+            return None
+        late = [
+            i
+            for i, one in self.begun.items()
+            if one.missing and self._may_send(peer, i)
+        ]
+        if not late:
+            return None
+        return self.rng.choice(list(self.begun[self.rng.choice(late)].missing))
+
+    def give_back(self, request: Request) -> None:
+        """Note that a requested block will not arrive.
+
+        A piece with no blocks yet goes back to selection: many peers may have it by
+        now, and a seeder asked to finish it would send it twice.
+        """
+        piece = self.begun.get(request.index)
+        if piece is not None and request in piece.missing:
+            piece.free[request] = None
+            if self.fresh and len(piece.free) == piece.count:
+                self.end(request.index, is_good=False)
+
+    def take(self, request: Request) -> bool:
+        """Record a received block; return whether it was missing."""
+        piece = self.begun.get(request.index)
+        if piece is None or request not in piece.missing:
+            return False
+        del piece.missing[request]
+        piece.free.pop(request, None)
+        return True
+
+    def is_full(self, index: int) -> bool:
+        """Return whether all blocks of a piece have arrived."""
+        return index in self.begun and not self.begun[index].missing
+
+    def end(self, index: int, *, is_good: bool) -> None:
+        """Finish a piece, or make it available again if its hash was wrong."""
+        del self.begun[index]
+        if not is_good:
+            self.fresh |= 1 << index
+
+    def count(self, pieces: int, change: int) -> None:
+        """Add `change` to the availability count of each piece in a bitmask."""
+        for index in numbers(pieces):
+            self.copies[index] += change

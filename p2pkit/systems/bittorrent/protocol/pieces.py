@@ -1,0 +1,235 @@
+"""Pieces: the unit of hashing and of availability, transferred in blocks.
+
+What it shows: a set of pieces fits in one integer. Bit i stands for piece i, so
+``theirs & ~ours`` is what a peer has and we lack, and is 0 if there is nothing.
+
+Source: BEP 3. Read next: ``picking.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from hashlib import sha1
+from typing import Protocol
+
+from msgspec.structs import replace
+
+from p2pkit.core import RemoteProtocolError
+from p2pkit.systems.bittorrent.protocol.hash_trees import Read, grown
+from p2pkit.systems.bittorrent.protocol.messages import HashRequest, Request, Version
+from p2pkit.systems.bittorrent.protocol.metainfo import (
+    File,
+    Metainfo,
+    describe,
+    usual_piece_length,
+)
+
+BLOCK_BYTES = 1 << 14
+"""The size of one request; clients disconnect peers that ask for more."""
+
+HASHED_BYTES = 1 << 20
+"""Bytes read into memory at a time while hashing a piece."""
+
+
+def numbers(pieces: int) -> list[int]:
+    """Return the indices of the pieces in a bitmask, in ascending order.
+
+    Examples
+    --------
+    >>> numbers(0b1101)
+    [0, 2, 3]
+    """
+    bits, found = f"{pieces:b}"[::-1], list[int]()
+    at = bits.find("1")
+    while at >= 0:
+        found.append(at)
+        at = bits.find("1", at + 1)
+    return found
+
+
+def to_bits(pieces: int, count: int) -> bytes:
+    """Return a bitfield for the wire: its highest bit is the first piece.
+
+    Examples
+    --------
+    >>> to_bits(0b1101, count=10).hex()
+    'b000'
+    """
+    size = -(-count // 8)
+    return int(f"{pieces:0{8 * size}b}"[::-1], 2).to_bytes(size, "big")
+
+
+def from_bits(bits: bytes, count: int) -> int:
+    """Decode a bitfield; raise `RemoteProtocolError` if its size is wrong.
+
+    Examples
+    --------
+    >>> bin(from_bits(bytes.fromhex("b000"), count=10))
+    '0b1101'
+    """
+    size = -(-count // 8)
+    pieces = int(f"{int.from_bytes(bits, 'big'):0{8 * size}b}"[::-1], 2)
+    if len(bits) != size or pieces >> count:
+        raise RemoteProtocolError("bitfield of another size")
+    return pieces
+
+
+def blocks(metainfo: Metainfo, index: int) -> list[Request]:
+    """Return the requests that make up a piece."""
+    size = metainfo.piece_size(index)
+    return [
+        Request(index, begin, min(BLOCK_BYTES, size - begin))
+        for begin in range(0, size, BLOCK_BYTES)
+    ]
+
+
+class Store(Protocol):
+    """Storage for the content, addressed as the concatenation of all files."""
+
+    def read(self, at: int, size: int) -> bytes:
+        """Return the bytes at an offset; short or zero where nothing was written."""
+        ...
+
+    def write(self, at: int, data: bytes) -> None:
+        """Write bytes at an offset."""
+        ...
+
+
+class MemoryStore:
+    """An in-memory `Store`, for simulations and small files."""
+
+    def __init__(self, content: bytes | int) -> None:
+        self.content = bytearray(content)
+
+    def read(self, at: int, size: int) -> bytes:
+        """Return the bytes at an offset."""
+        return bytes(self.content[at : at + size])
+
+    def write(self, at: int, data: bytes) -> None:
+        """Write bytes at an offset."""
+        self.content[at : at + len(data)] = data
+
+
+def piece_hash(read: Read, at: int, size: int) -> bytes:
+    """Return the SHA-1 of a byte range of the content."""
+    hashed = sha1()
+    for begin in range(at, at + size, HASHED_BYTES):
+        hashed.update(read(begin, min(HASHED_BYTES, at + size - begin)))
+    return hashed.digest()
+
+
+def is_whole(metainfo: Metainfo, store: Store, index: int) -> bool:
+    """Return whether a stored piece matches its hash.
+
+    In a hybrid torrent, the hashes of both versions must match.
+    """
+    if metainfo.trees and not metainfo.tree(index).is_whole(store.read, index):
+        return False
+    at, size = index * metainfo.piece_length, metainfo.piece_size(index)
+    is_second = not metainfo.hashes
+    return is_second or piece_hash(store.read, at, size) == metainfo.piece_hash(index)
+
+
+class Content:
+    """One peer's local copy of a torrent's content.
+
+    `metainfo` describes it, `store` holds the data, and `pieces` is the bitmask of the
+    verified pieces.
+    """
+
+    def __init__(self, metainfo: Metainfo, store: Store, pieces: int) -> None:
+        self.metainfo, self.store, self.pieces = metainfo, store, pieces
+        self.all = (1 << metainfo.count) - 1
+        self.trees = {one.root: one for one in metainfo.trees}
+
+    @property
+    def missing(self) -> int:
+        """The bitmask of the missing pieces; 0 for a seeder."""
+        return self.all & ~self.pieces
+
+    def known(self, index: int) -> int:
+        """Return `index`; raise `RemoteProtocolError` if there is no such piece."""
+        if index >= self.metainfo.count:
+            raise RemoteProtocolError("no such piece")
+        return index
+
+    @property
+    def missing_bytes(self) -> int:
+        """The bytes of files in the missing pieces; padding does not count."""
+        missing, size = set(numbers(self.missing)), self.metainfo.piece_length
+        found = at = 0
+        for one in self.metainfo.files:
+            end = at + one.length
+            for index in () if one.is_padding else range(at // size, -(-end // size)):
+                if index in missing:
+                    found += min(end, (index + 1) * size) - max(at, index * size)
+            at = end
+        return found
+
+    def read(self, request: Request) -> bytes:
+        """Return a block; nothing if we lack it, or if the file was truncated."""
+        metainfo, end = self.metainfo, request.begin + request.length
+        size = metainfo.piece_size(request.index)
+        # In version 2 a file's last piece is short, but libtorrent 2.0 asks for whole
+        # blocks there and expects zeros after the file's end.
+        allowed = size if metainfo.hashes else metainfo.piece_length
+        if not (self.pieces >> request.index & 1) or end > allowed:
+            return b""
+        length = max(0, min(end, size) - request.begin)
+        block = self.store.read(self._place(request), length)
+        return block.ljust(request.length, b"\0") if len(block) == length else b""
+
+    def hashes(self, asked: HashRequest, *, with_blocks: bool) -> bytes:
+        """Return the requested version 2 hashes; empty if we lack them."""
+        tree, pieces = self.trees.get(asked.root), self.pieces if with_blocks else 0
+        return tree.answer(asked, self.store.read, pieces) if tree else b""
+
+    def write(self, request: Request, block: bytes) -> None:
+        """Store a received block."""
+        self.store.write(self._place(request), block)
+
+    def digest(self, request: Request) -> bytes:
+        """Return the hash of a block as it is stored, verified or not."""
+        return piece_hash(self.store.read, self._place(request), request.length)
+
+    def verify(self, index: int) -> bool:
+        """Check a piece's hash, mark it present if valid, and return the result."""
+        is_good = is_whole(self.metainfo, self.store, index)
+        self.pieces |= is_good << index
+        return is_good
+
+    def _place(self, request: Request) -> int:
+        return request.index * self.metainfo.piece_length + request.begin
+
+
+def describe_bytes(
+    name: str, data: bytes, piece_length: int = 0, version: Version = "v1"
+) -> Metainfo:
+    """Return the metainfo of an in-memory file; piece length 0 picks the default."""
+    size, file = piece_length or usual_piece_length(len(data)), File((), len(data))
+    return describe_store(name, size, [file], MemoryStore(data).read, version)
+
+
+def describe_store(
+    name: str, piece_length: int, files: Sequence[File], read: Read, version: Version
+) -> Metainfo:
+    """Return the metainfo of files whose content is available through `read`.
+
+    For version 2 and hybrid torrents, the files must be `aligned`.
+    """
+    length, hashes = sum(one.length for one in files), list[bytes]()
+    if version != "v2":
+        places = range(0, length, piece_length)
+        hashes = [piece_hash(read, at, min(piece_length, length - at)) for at in places]
+    if version == "v1":
+        return describe(name, piece_length, hashes, files)
+    rooted, layers, at = list[File](), dict[bytes, bytes](), 0
+    for one in files:
+        if one.length and not one.is_padding:
+            tree = grown(read, at, one.length, piece_length)
+            layers[tree.root] = tree.layer
+            rooted.append(replace(one, root=tree.root))
+        else:
+            rooted.append(one)
+        at += one.length
+    return describe(name, piece_length, hashes, rooted, layers)

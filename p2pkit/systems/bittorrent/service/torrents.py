@@ -1,0 +1,299 @@
+"""A torrent's files on disk.
+
+Only blocks pass through memory, so ten gigabytes need no more of it than ten megabytes.
+Incomplete content has a suffix on its name: what appears under the final name is
+complete, and no existing file is overwritten.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from bisect import bisect_right
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from io import FileIO
+from itertools import accumulate
+from pathlib import Path
+from typing import Self
+
+from p2pkit.core import (
+    LocalProtocolError,
+    TransportError,
+)
+from p2pkit.systems.bittorrent.protocol import File, Metainfo
+from p2pkit.systems.bittorrent.protocol.messages import Version
+from p2pkit.systems.bittorrent.protocol.metainfo import aligned, usual_piece_length
+from p2pkit.systems.bittorrent.protocol.pieces import (
+    BLOCK_BYTES,
+    describe_store,
+    is_whole,
+)
+from p2pkit.systems.bittorrent.protocol.untrusted import MAX_NAME_BYTES, shortened
+
+MAX_OPEN = 32
+"""Maximum number of open files per torrent."""
+
+MIN_THREAD_BYTES, MAX_RUN_BYTES = 1 << 17, 1 << 22
+"""Buffered consecutive blocks: the minimum worth a thread, and the maximum kept."""
+
+PART = ".p2pkit-part"
+
+Told = Callable[[int], object]
+"""A progress callback; receives the number of bytes just processed."""
+
+
+class FileStore:
+    """A torrent's files, addressed as one contiguous byte range.
+
+    `files`: in torrent order. `root`: the file, or the folder that holds the files.
+    `is_part`: whether the content is incomplete, and so writable.
+
+    Consecutive blocks are buffered in memory, where their piece is hashed, and then
+    written by a worker thread. A write error is raised by the next call, at the latest
+    by `flush`. The thread has exclusive use of the files: all other access waits.
+    """
+
+    def __init__(
+        self, files: Sequence[File], root: Path, *, is_part: bool = False
+    ) -> None:
+        self.files, self.root, self.is_part = files, root, is_part
+        self._ends = list(accumulate(one.length for one in files))
+        self._open: dict[tuple[int, bool], FileIO] = {}
+        self._run: list[bytes] = []  # consecutive blocks that are not written yet
+        self._run_at = self._run_bytes = 0
+        self._worker: ThreadPoolExecutor | None = None
+        self._writing: Future[None] | None = None
+
+    def read(self, at: int, size: int) -> bytes:
+        """Return `size` bytes at an offset, or fewer if a file is too short."""
+        start = at - self._run_at
+        if 0 <= start <= self._run_bytes - size:
+            self._run = [b"".join(self._run)]
+            return self._run[0][start : start + size]
+        if self._run or self._writing:
+            self.flush()
+        found: list[bytes] = []
+        for index, start, length in self.spans(at, size):
+            if self.files[index].is_padding:
+                found.append(bytes(length))
+                continue
+            try:
+                file = self._opened(index, is_written=False)
+                file.seek(start)
+                data = file.read(length)
+            except FileNotFoundError:
+                data = b""
+            except OSError as error:
+                raise self._said(index, "read", error) from error
+            found.append(data)
+            if len(data) < length:
+                break
+        return b"".join(found)
+
+    def write(self, at: int, data: bytes) -> None:
+        """Write bytes at an offset."""
+        if len(data) != BLOCK_BYTES or not self.is_part:
+            self.flush()
+            self._write(at, data)
+            return
+        if at != self._run_at + self._run_bytes or self._run_bytes >= MAX_RUN_BYTES:
+            self._write_run(in_thread=self._run_bytes >= MIN_THREAD_BYTES)
+            self._run_at = at
+        self._run.append(data)
+        self._run_bytes += len(data)
+
+    def flush(self) -> None:
+        """Block until all buffered writes have reached the files."""
+        self._write_run(in_thread=False)
+
+    def _write_run(self, *, in_thread: bool) -> None:
+        writing, self._writing = self._writing, None
+        run, self._run, self._run_bytes = b"".join(self._run), [], 0
+        if writing is not None:
+            writing.result()
+        if in_thread:
+            self._worker = self._worker or ThreadPoolExecutor(1, "p2pkit-disk")
+            self._writing = self._worker.submit(self._write, self._run_at, run)
+        elif run:
+            self._write(self._run_at, run)
+
+    def _write(self, at: int, data: bytes) -> None:
+        view = memoryview(data)
+        for index, start, length in self.spans(at, len(data)):
+            part, view = view[:length], view[length:]
+            if self.files[index].is_padding:
+                continue
+            try:
+                file = self._opened(index, is_written=True)
+                file.seek(start)
+                while part:
+                    part = part[file.write(part) :]
+            except OSError as error:
+                raise self._said(index, "written", error) from error
+
+    def close(self) -> None:
+        """Close the files; the next read or write reopens them."""
+        try:
+            self.flush()
+        finally:
+            if self._worker is not None:
+                self._worker.shutdown()
+                self._worker = None
+            for file in self._open.values():
+                file.close()
+            self._open.clear()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def finish(self) -> None:
+        """Create empty files and symbolic links, and set executable bits."""
+        self.flush()
+        for index, one in enumerate(self.files):
+            path = self.root.joinpath(*one.path)
+            try:
+                if one.link is not None:
+                    self._require_inside(path.parent)
+                    path.parent.mkdir(parents=True, exist_ok=True)
+                    path.unlink(missing_ok=True)  # left by an interrupted run
+                    target = self.root.resolve().joinpath(*one.link)
+                    path.symlink_to(os.path.relpath(target, path.parent.resolve()))
+                elif not one.is_padding and (one.is_executable or not one.length):
+                    self._opened(index, is_written=True)
+                    mode = path.stat().st_mode
+                    if one.is_executable:
+                        path.chmod(mode | (mode & 0o444) >> 2)
+            except OSError as error:
+                raise self._said(index, "written", error) from error
+
+    def spans(self, at: int, size: int) -> Iterator[tuple[int, int, int]]:
+        """Map a byte range to files: yield file index, file offset and length."""
+        index = bisect_right(self._ends, at)
+        while size > 0 and index < len(self.files):
+            start = at - (self._ends[index] - self.files[index].length)
+            length = min(size, self._ends[index] - at)
+            if length:
+                yield index, start, length
+            at, size, index = at + length, size - length, index + 1
+
+    def _opened(self, index: int, *, is_written: bool) -> FileIO:
+        key = index, is_written
+        file = self._open.pop(key, None)
+        if file is None:
+            path = self.root.joinpath(*self.files[index].path)
+            if is_written:
+                self._require_inside(path)
+                path.parent.mkdir(parents=True, exist_ok=True)
+                path.touch()  # mode "r+" does not create the file
+            file = FileIO(path, "r+" if is_written else "r")
+            if len(self._open) >= MAX_OPEN:
+                self._open.pop(next(iter(self._open))).close()
+        self._open[key] = file  # mark as most recently used
+        return file
+
+    def _require_inside(self, path: Path) -> None:
+        """Raise `LocalProtocolError` if read-only or `path` leaves the folder."""
+        home = self.root.parent.resolve()
+        if not (self.is_part and path.resolve().is_relative_to(home)):
+            reason = f"{path} is not to be written to, or leads out of {home} by a link"
+            raise LocalProtocolError(reason)
+
+    def _said(self, index: int, what: str, error: OSError) -> TransportError:
+        path = self.root.joinpath(*self.files[index].path)
+        return TransportError(f"{path} cannot be {what}: {error.strerror}")
+
+
+def open_store(metainfo: Metainfo, folder: Path) -> FileStore:
+    """Return the store for a torrent's new or existing content in a folder.
+
+    Check its pieces with `verified`, and call `settle` once it is complete.
+    """
+    whole = folder / metainfo.name
+    if whole.exists():
+        return FileStore(metainfo.files, whole)
+    name = metainfo.name + PART
+    if len(name.encode()) > MAX_NAME_BYTES:
+        name = f"{shortened(metainfo.name, 200)}.{metainfo.infohash.hex()[:8]}{PART}"
+    return FileStore(metainfo.files, folder / name, is_part=True)
+
+
+def settle(metainfo: Metainfo, store: FileStore) -> Path:
+    """Rename complete content to its final name, and return the path."""
+    if store.is_part:
+        store.finish()
+        whole = store.root.with_name(metainfo.name)
+        if whole.exists():
+            reason = f"{whole} has come to be meanwhile: the content is in {store.root}"
+            raise LocalProtocolError(reason)
+        store.close()
+        store.root = store.root.rename(whole)
+        store.is_part = False
+    return store.root
+
+
+async def verified(metainfo: Metainfo, store: FileStore, told: Told) -> int:
+    """Hash the stored pieces; return a bitmask in which bit i marks piece i valid.
+
+    Yields to the event loop after each piece.
+    """
+    pieces = 0
+    for index in range(metainfo.count):
+        pieces |= is_whole(metainfo, store, index) << index
+        told(metainfo.piece_size(index))
+        await asyncio.sleep(0)
+    return pieces
+
+
+def describe_path(
+    path: Path, told: Told, version: Version = "v1", files: Sequence[File] = ()
+) -> tuple[Metainfo, FileStore]:
+    """Return the metainfo of a file or folder, and its store.
+
+    `files`: those to include; by default all that `files_in` finds.
+    """
+    files = files or files_in(path)[0]
+    length = sum(one.length for one in files)
+    if not length:
+        reason = f"{path} has no content to share"
+        raise LocalProtocolError(reason)
+    size = usual_piece_length(length)
+    if version != "v1":
+        files = list(aligned(files, size))
+    store = FileStore(files, path)
+
+    def read(at: int, size: int) -> bytes:
+        told(size)
+        return store.read(at, size)
+
+    with store:
+        return describe_store(path.name, size, files, read, version), store
+
+
+def files_in(path: Path) -> tuple[list[File], list[Path]]:
+    """Return the files to share, and skipped paths such as devices or outside links."""
+    if not path.is_dir():
+        return [_file(path, ())], []
+    files, skipped, root = [], [], path.resolve()
+    for one in sorted(path.rglob("*"), key=_encoded):
+        parts, target = one.relative_to(path).parts, Path(os.path.realpath(one))
+        if one.is_symlink() and root in target.parents:
+            files.append(File(parts, 0, link=target.relative_to(root).parts))
+        elif one.is_file() and not one.is_symlink():
+            files.append(_file(one, parts))
+        elif one.is_symlink() or not one.is_dir() or not os.access(one, os.R_OK):
+            skipped.append(one)
+    return files, skipped
+
+
+def _file(path: Path, parts: tuple[str, ...]) -> File:
+    status = path.stat()
+    return File(parts, status.st_size, is_executable=bool(status.st_mode & 0o100))
+
+
+def _encoded(path: Path) -> list[bytes]:
+    """Return the sort key that orders files in BitTorrent v2."""
+    return [part.encode(errors="replace") for part in path.parts]

@@ -1,0 +1,92 @@
+"""Video on demand: serve a torrent's files over HTTP while they are downloading.
+
+Each player's read position is a playhead. Only hash-verified pieces are sent.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import mimetypes
+from collections.abc import AsyncGenerator
+from contextlib import suppress
+from functools import partial
+from html import escape
+from urllib.parse import quote
+
+from p2pkit.core import RequestTimeout, TransportError
+from p2pkit.protocols.http import Request, Response
+from p2pkit.systems.bittorrent.protocol import BitTorrent
+from p2pkit.systems.web import Streamed, text
+
+PIECE_S = 120.0
+"""Maximum time that a player's connection waits for its next piece."""
+
+PART_BYTES = 1 << 18
+
+
+class Videos:
+    """Serves a node's torrent to media players over HTTP."""
+
+    def __init__(self, node: BitTorrent) -> None:
+        assert node.exchange is not None
+        self.node, self.content = node, node.exchange.content
+        self.files: dict[str, tuple[int, int]] = {}  # start and length, by path
+        metainfo, at = self.content.metainfo, 0
+        for one in metainfo.files:
+            if not one.is_padding:
+                self.files["/".join(("", metainfo.name, *one.path))] = at, one.length
+            at += one.length
+        self._playheads: dict[object, int] = {}  # by reader
+        self._came = asyncio.Event()
+
+    def on_piece(self) -> None:
+        """Wake the readers that are waiting for a piece."""
+        self._came.set()
+        self._came = asyncio.Event()
+
+    async def answer(self, request: Request) -> Response | Streamed:
+        """Respond with a file, or with the list of files."""
+        if request.path == "/":
+            links = (f'<p><a href="{quote(x)}">{escape(x[1:])}</a>' for x in self.files)
+            page = f"<!doctype html><title>p2pkit</title>{''.join(links)}".encode()
+            return Response(200, page, (("Content-Type", "text/html; charset=utf-8"),))
+        if request.path not in self.files:
+            return text(404, "the torrent has no such file: / lists those it has")
+        offset, length = self.files[request.path]
+        kind = mimetypes.guess_type(request.path)[0] or ""
+        if not kind.startswith(("video/", "audio/", "image/")) or "xml" in kind:
+            kind = "application/octet-stream"  # never render an untrusted page
+        return Streamed(partial(self._read, offset), length, (("Content-Type", kind),))
+
+    async def _read(
+        self, offset: int, start: int, end: int
+    ) -> AsyncGenerator[bytes, None]:
+        reader, at, size = object(), offset + start, self.content.metainfo.piece_length
+        try:
+            while at < offset + end:
+                self._playheads[reader] = at
+                await self._wait_for(at // size)
+                length = min(offset + end - at, size - at % size, PART_BYTES)
+                if len(data := self.content.store.read(at, length)) < length:
+                    reason = "the file was cut or moved while it played: get it again"
+                    raise TransportError(reason)
+                yield data
+                at += length
+        finally:
+            self._playheads.pop(reader, None)
+            self._seek()
+
+    def _seek(self) -> None:
+        # Newest first: after a seek, the old reader may not have disconnected yet.
+        self.node.seek(*reversed(self._playheads.values()))
+
+    async def _wait_for(self, index: int) -> None:
+        until_s = self.node.ctx.now() + PIECE_S
+        self._seek()
+        while not self.content.pieces >> index & 1:
+            if self.node.ctx.now() > until_s:
+                reason = f"no peer has sent piece {index} in {PIECE_S:g} s"
+                raise RequestTimeout(reason)
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._came.wait(), self.node.config.queue_s)
+            self._seek()

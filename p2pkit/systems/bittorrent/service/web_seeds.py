@@ -1,0 +1,140 @@
+"""Web seeds: ordinary web servers that have a torrent's content (BEP 19)."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from hashlib import sha256
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+
+from p2pkit.core import TransportError
+from p2pkit.core.libraries import bencode
+from p2pkit.net.node import NetNode
+from p2pkit.systems.bittorrent.protocol import Metainfo
+from p2pkit.systems.bittorrent.protocol import messages as m
+from p2pkit.systems.bittorrent.service import web_client
+from p2pkit.systems.bittorrent.service.torrents import FileStore
+from p2pkit.systems.bittorrent.service.trackers import AGAIN_S, Report
+from p2pkit.systems.bittorrent.service.web_client import (
+    FAILURES,
+    TIMEOUT_S,
+    Unusable,
+    cause,
+)
+
+MAX_AHEAD, MAX_SKIPPED_BYTES = 8, 1 << 18
+"""Maximum blocks requested and pieces suggested ahead; maximum bytes read and discarded
+to avoid a new request."""
+
+
+class WebSeed:
+    """A web server presented to our node as a peer that has everything.
+
+    It suggests pieces in order, because a server sends those without a new request.
+    `url`: of the file, or of the folder that contains it. `node`: the downloader.
+    """
+
+    def __init__(self, url: str, node: NetNode, metainfo: Metainfo) -> None:
+        self.url, self.node, self.metainfo = url, node, metainfo
+        self._peer_id = b"-PKWEB-" + sha256(url.encode()).digest()[:13]
+        self._files = FileStore(metainfo.files, Path(metainfo.name))
+        self._at = (-1, 0)  # the file being streamed, and the offset in it
+        self._suggested = 0  # recent pieces before this index have been suggested
+        self._reader: asyncio.StreamReader | None = None
+        self._writer: asyncio.StreamWriter | None = None
+
+    async def serve(self, report: Report) -> None:
+        """Serve blocks until the download completes; report failures and retry."""
+        source, (host, port) = f"web seed {self.url}", self.node.me.address
+        near = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)
+        while not self.node.protocol.complete.done:
+            try:
+                reader, writer = await asyncio.open_connection(near, port)
+                try:
+                    await self._talk(reader, writer)
+                finally:
+                    self._hang_up()
+                    writer.close()
+            except FAILURES as error:
+                if not self.node.protocol.is_banned(self._peer_id):
+                    report(source, cause(error), isinstance(error, Unusable))
+            if self.node.protocol.is_banned(self._peer_id):
+                report(source, "its content does not match the torrent's hashes", True)
+                return
+            await asyncio.sleep(AGAIN_S)
+
+    async def _talk(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        codec, framing, buffer = m.PeerCodec(), m.PeerFraming(), bytearray()
+
+        def say(*messages: Any) -> None:
+            writer.write(b"".join(framing.wrap(codec.encode(x)) for x in messages))
+
+        is_fast = bytes.fromhex("0000000000000004")
+        say(m.Handshake(self.metainfo.infohash, self._peer_id, is_fast), m.HaveAll())
+        say(m.Extended(0, bencode({b"reqq": MAX_AHEAD})), *self._ahead(-1), m.Unchoke())
+        while data := await reader.read(1 << 16):
+            buffer += data
+            heard = [codec.decode(one) for one in framing.split(buffer)]
+            for asked in [one for one in heard if isinstance(one, m.Request)]:
+                async with asyncio.timeout(TIMEOUT_S):
+                    block = await self._block(asked)
+                ahead = () if asked.begin else self._ahead(asked.index)
+                say(*ahead, m.Piece(asked.index, asked.begin, block))
+                await writer.drain()
+
+    def _ahead(self, index: int) -> Iterator[m.SuggestPiece]:
+        """Yield suggestions for the pieces that follow a requested piece."""
+        begin, end = self._suggested, index + 1 + MAX_AHEAD
+        if not begin - 2 * MAX_AHEAD <= index < begin:  # the node jumped elsewhere
+            begin = index + 1
+        self._suggested = min(max(begin, end), self.metainfo.count)
+        yield from map(m.SuggestPiece, range(begin, self._suggested))
+
+    async def _block(self, asked: m.Request) -> bytes:
+        """Fetch a block, which may span several files."""
+        at, found = asked.index * self.metainfo.piece_length + asked.begin, b""
+        for index, start, length in self._files.spans(at, asked.length):
+            if self.metainfo.files[index].is_padding:
+                found += bytes(length)
+                continue
+            skipped = start - self._at[1]
+            is_near = self._at[0] == index and 0 <= skipped <= MAX_SKIPPED_BYTES
+            if self._reader is None or not is_near:
+                skipped = await self._open(index, start)
+            assert self._reader is not None
+            while skipped:
+                skipped -= len(await self._reader.readexactly(min(skipped, 1 << 16)))
+            found += await self._reader.readexactly(length)
+            self._at = index, start + length
+        return found
+
+    async def _open(self, index: int, start: int) -> int:
+        """Request a file from an offset; return how many leading bytes to skip."""
+        self._hang_up()
+        path, url = self.metainfo.files[index].path, self.url
+        if path or url.endswith("/"):
+            inside = "/".join(map(quote, (self.metainfo.name, *path)))
+            url = f"{url.rstrip('/')}/{inside}"
+        wanted = f"Range: bytes={start}-\r\n" if start else ""
+        reply = await web_client.get(url, self.node, wanted)
+        self._reader, self._writer = reply.reader, reply.writer
+        try:
+            reply.require_ok()
+        except TransportError as error:
+            reason = f"{error} for {url}"
+            raise type(error)(reason) from None
+        length, size = reply.header("content-length"), self.metainfo.files[index].length
+        skipped = 0 if reply.status == 206 else start  # some servers ignore Range
+        if reply.status == 200 and length.isdecimal() and int(length[:18]) < size:
+            reason = f"{url} has {length} bytes, and the torrent's file {size}"
+            raise Unusable(reason)
+        return skipped
+
+    def _hang_up(self) -> None:
+        if self._writer is not None:
+            self._writer.close()
+        self._reader = self._writer = None

@@ -1,0 +1,110 @@
+"""The trial of BitTorrent and its seeded bugs, for `p2pkit.harness.zoo`."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Any
+
+from p2pkit.cluster.nemesis import Chaos, Step
+from p2pkit.core import Operation
+from p2pkit.harness.safeguards import (
+    Change,
+    TakeOut,
+    check_each,
+    disable,
+)
+from p2pkit.harness.trial import Trial
+from p2pkit.observe.verdict import Verdict
+from p2pkit.systems.bittorrent.protocol import BitTorrent
+from p2pkit.systems.bittorrent.protocol.getting import PieceRefused
+from p2pkit.systems.bittorrent.protocol.pieces import (
+    BLOCK_BYTES,
+    MemoryStore,
+    describe_bytes,
+)
+
+_FILE = b"".join(bytes([block]) * BLOCK_BYTES for block in range(1, 9))
+_TORRENT = describe_bytes("file", _FILE, 2 * BLOCK_BYTES)
+_LIAR = 3
+
+
+class Sharer(BitTorrent):
+    """A peer of the one torrent of its trial, so that steps need not spell it out."""
+
+    def seed(self, is_honest: bool) -> None:
+        """Offer the file, or zeros in its place."""
+        store = MemoryStore(_FILE if is_honest else len(_FILE))
+        self.take_part(_TORRENT, store, (1 << _TORRENT.count) - 1)
+
+    def get(self) -> Operation[bytes]:
+        """Fetch the file by its magnet link."""
+        return self.fetch(_TORRENT.magnet([]))
+
+
+def _downloads(run: Any) -> Verdict:
+    """Whether all get the true file, also those who are next to a liar."""
+    names = [run[i].name for i in range(len(run)) if i != _LIAR]
+    got = run.call_many([(one, "get", ()) for one in names], return_errors=True)
+    found = dict(zip(names, got, strict=True))
+    return check_each("all get the true file", found, lambda one: one == _FILE)
+
+
+def _shuns(run: Any) -> Verdict:
+    """Whether nobody throws away more pieces than the file has."""
+    false = Counter(x.node for x in run.trace if isinstance(x.event, PieceRefused))
+    found = {one.name: false[one.name] for one in run.alive}
+    return check_each("few false pieces come", found, lambda one: one <= _TORRENT.count)
+
+
+def _in_exchange(change: Change) -> Change:
+    """Return what changes a peer's exchange, which is made when it knows a torrent."""
+
+    def take_out(node: Any) -> None:
+        def take_part(*args: Any) -> Any:
+            complete = type(node).take_part(node, *args)
+            change(node.exchange)
+            return complete
+
+        node.take_part = take_part
+
+    return take_out
+
+
+def _trust_pieces(exchange: Any) -> None:
+    def verify(index: int) -> bool:
+        exchange.content.pieces |= 1 << index
+        return True
+
+    exchange.content.verify = verify
+
+
+WHOLE = {
+    "bittorrent": Trial(
+        Sharer,
+        {"get": None},
+        [_downloads, _shuns],
+        nodes=6,
+        rate_hz=3.0,
+        lasts_s=10.0,
+        chaos=Chaos(cut=2, pause=2, lasts_s=9.0),
+        plan=[
+            Step(0.0, "call", (0, "seed", True)),
+            Step(0.0, "call", (_LIAR, "seed", False)),
+            Step(4.0, "kill", (1,), 1.0),
+        ],
+        topology="ring",
+        max_upload=4.0 * BLOCK_BYTES,
+        round_s=1.0,
+    ),
+}
+
+BUGS: dict[str, dict[str, TakeOut]] = {
+    "bittorrent": {
+        "checks hashes": _in_exchange(_trust_pieces),
+        "bans who lies": disable("ban"),
+        "tells of new pieces": _in_exchange(disable("_tell")),
+        "tells newcomers its pieces": _in_exchange(disable("greet")),
+        "keeps what it heard too early": disable("_catch_up"),
+        "looks after its peers": disable("_on_round"),
+    },
+}

@@ -1,0 +1,1 @@
+"""BOINC: volunteer computing on machines that the project cannot trust."""

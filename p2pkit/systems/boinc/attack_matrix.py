@@ -1,0 +1,46 @@
+"""The rows of BOINC in the attack matrix: volunteers that cheat."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from p2pkit.classroom.matrix.model import Attack, Outcome
+from p2pkit.systems.boinc import experiments
+from p2pkit.systems.boinc.protocol import BoincConfig
+
+UNITS = 2000
+
+
+def cheating(seed: int, attacked: bool, flaw: str, **settings: Any) -> Outcome:
+    """Let a fifth of 25 volunteers cheat; the costs are the tasks that each side ran.
+
+    The harm is the share of wrong results accepted; for greed, of credit not earned.
+    """
+    shares = {flaw: 0.2} if attacked else {}
+    outcome, db, cheats = experiments.project(UNITS, 25, seed, **shares, **settings)
+    tasks = db.tasks.values()
+    by_cheats, harm = sum(one.host in cheats for one in tasks), outcome.wrong
+    if flaw == "greedy":
+        paid = [one.credit for one in tasks if one.credit]
+        harm = 1 - len(paid) * BoincConfig().gflop / sum(paid)
+    return Outcome(max(0.0, harm), by_cheats, outcome.cost * UNITS - by_cheats)
+
+
+WRONG, TASKS = "share of wrong results accepted", ("tasks", "tasks")
+CHECKS: dict[str, dict[str, Any]] = {
+    "quorum of 2": {"quorum": 2},
+    "quorum of 4": {"quorum": 4},
+    "adaptive replication": {"quorum": 2, "adaptive": True},
+    "spot checks": {"spot_probability": 0.05},
+}
+
+ATTACKS = [
+    Attack("BOINC", "lone liars", WRONG, cheating, {"flaw": "lying", "quorum": 1},
+           CHECKS, [*CHECKS], units=TASKS),
+    Attack("BOINC", "collusion", WRONG, cheating, {"flaw": "colluding", "quorum": 1},
+           CHECKS, [*CHECKS][1:], units=TASKS),
+    Attack("BOINC", "overclaiming", "share of credit that was not earned", cheating,
+           {"flaw": "greedy", "credit": "claimed"},
+           {"lowest claim": {"credit": "least"}, "fixed credit": {"credit": "fixed"}},
+           ["lowest claim", "fixed credit"], units=TASKS),
+]  # fmt: skip

@@ -1,0 +1,160 @@
+"""`p2pkit node boinc`: run a project server for a job file, or a volunteer."""
+
+from __future__ import annotations
+
+import codecs
+import inspect
+import json
+import secrets
+import sys
+from collections.abc import AsyncIterator, Iterable
+from contextlib import ExitStack, asynccontextmanager, redirect_stdout
+from functools import partial
+from hashlib import sha256
+from importlib.util import decode_source
+from pathlib import Path
+from types import ModuleType
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from p2pkit.cli.guard import say, warn
+from p2pkit.core import Crashed, LocalProtocolError, Record
+from p2pkit.systems.boinc import service
+from p2pkit.systems.boinc.protocol import Accepted, GivenUp, Starved, values
+from p2pkit.systems.boinc.protocol.database import Database, Unit
+
+if TYPE_CHECKING:
+    from p2pkit.cli.node import NodePlan, Service
+    from p2pkit.net.node import NetNode
+
+
+class Jobs(NamedTuple):
+    """A batch of jobs, named by content hash so that one file is always one batch."""
+
+    name: str
+    program: bytes
+    inputs: list[bytes]
+
+
+def prepare(
+    plan: NodePlan, *, jobs: Path | None = None, state: Path | None = None
+) -> Service:
+    """Return the project service, or the volunteer service with ``--bootstrap``."""
+    if plan.bootstrap and (jobs or state):
+        reason = "--bootstrap makes a volunteer, which takes no --jobs or --state"
+        raise LocalProtocolError(reason)
+    batch = read_jobs(jobs) if jobs else None
+    folder = state or (jobs.with_suffix(".boinc") if jobs else None)
+    secret = secrets.token_bytes(32)  # not from --seed, which can be guessed
+    disk = service.ProjectFile(folder / "project.sqlite", secret) if folder else None
+
+    @asynccontextmanager
+    async def serving(node: NetNode) -> AsyncIterator[dict[str, Any]]:
+        protocol = node.protocol
+        protocol.machine.run = partial(service.run_in_worker, protocol.ctx)
+        if plan.bootstrap:
+            yield {}
+            return
+        with ExitStack() as stack:
+            if disk and folder:
+                stack.callback(disk.close)
+                protocol.found(disk.secret, disk.rows)
+                protocol.project.db.write = disk.write
+                if batch:
+                    protocol.project.submit(*batch)
+                _report_results(node, folder, batch.name if batch else "")
+            else:
+                protocol.found(secret)
+            db = protocol.project.db
+            yield {
+                "event": "project", **protocol.invitation(), "units": len(db.units),
+                "left": db.left.total(), "quorum": plan.config.quorum,
+                "state": folder and str(folder),
+            }  # fmt: skip
+
+    return serving
+
+
+def read_jobs(path: Path) -> Jobs:
+    """Read a file that defines ``inputs`` and ``job`` (or a single function)."""
+    data = path.read_bytes()
+    module = sys.modules["boinc_jobs"] = ModuleType("boinc_jobs")
+    module.__file__, names = str(path), vars(module)
+    try:
+        is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+        source = decode_source(data.decode("utf-16").encode() if is_wide else data)
+        with redirect_stdout(sys.stderr):  # stdout is for lines of JSON
+            exec(compile(source, path, "exec", dont_inherit=True), names)
+            given = names.get("inputs", names.get("INPUTS"))
+            made = given() if callable(given) else given
+            inputs = list(made) if isinstance(made, Iterable) else None
+    except (Exception, SystemExit) as error:
+        crash = Crashed.of(error)
+        reason = f"{path} cannot be run: {crash.error} {crash.where}"
+        raise LocalProtocolError(reason) from error
+    found = [one for one in ("job", "function") if callable(names.get(one))][:1] or [
+        name
+        for name, one in names.items()
+        if inspect.isfunction(one) and one.__globals__ is names and one is not given
+    ]
+    if len(found) != 1 or inputs is None:
+        reason = f"{path} must define a function `job(x)` and a list `inputs` for it"
+        raise LocalProtocolError(reason)
+    files = service.encoded(inputs)
+    # Sorted, because the inputs may be a set, whose order differs between runs.
+    digest = sha256(b"\0".join([source.encode(), *sorted(files)])).hexdigest()
+    return Jobs(f"jobs{digest[:8]}", service.program_of_source(source, found[0]), files)
+
+
+def _report_results(node: NetNode, folder: Path, current: str) -> None:
+    """Print each result after its event, and write a file per finished batch."""
+    db, pass_on = node.protocol.project.db, node.network.on_record
+    assert pass_on is not None
+    written: set[str] = set()
+
+    def finish(batch: str) -> None:
+        if batch in db.batches and not db.left[batch] and batch not in written:
+            written.add(batch)
+            name = "results" if batch == current else f"results-{batch}"
+            _write_results(db, batch, folder / f"{name}.jsonl")
+
+    def on_record(record: Record) -> None:
+        pass_on(record)
+        if isinstance(event := record.event, Starved):
+            warn(event.why)
+        elif isinstance(event, Accepted | GivenUp):
+            line = _line(unit := db.units[event.unit])
+            say(json.dumps({"event": "result", "batch": unit.batch} | line))
+            if "error" in line:
+                warn(line["error"])
+            written.discard(unit.batch)
+            node.protocol.ctx.after(0, partial(finish, unit.batch))
+
+    node.network.on_record = on_record
+    node.protocol.ctx.after(0, partial(finish, current))
+
+
+def _write_results(db: Database, batch: str, path: Path) -> None:
+    lines = [_line(unit) for unit in db.units_of(batch)]
+    new = path.with_suffix(".new")
+    new.write_text("".join(json.dumps(line) + "\n" for line in lines), "utf-8")
+    new.replace(path)
+    failed = sum("error" in line for line in lines)
+    done = {"event": "done", "batch": batch, "units": len(lines), "failed": failed}
+    say(json.dumps(done | {"results": str(path)}))
+
+
+def _line(unit: Unit) -> dict[str, Any]:
+    result = service.result_of(unit)
+    line = {"index": unit.index, "input": _shown(unit.input)}
+    if isinstance(result, service.JobFailed):
+        return line | {"error": str(result)}
+    return line | {"result": _shown(unit.output)}
+
+
+def _shown(data: bytes) -> Any:
+    """Decode a value to plain JSON data, falling back to the raw text."""
+    try:
+        text = json.dumps(values.loads(data), default=lambda x: x.tolist())
+        return json.loads(text, parse_constant=str)  # JSON has no Infinity or NaN
+    except (AttributeError, TypeError, ValueError, RecursionError):
+        return data.decode(errors="replace")

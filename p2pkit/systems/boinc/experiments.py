@@ -1,0 +1,83 @@
+"""Volunteer computing experiments: a signal search, and the cost of validation."""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from p2pkit.core import LabError
+from p2pkit.core.driver import patient_collector, seeded
+from p2pkit.harness.mock import MockContext
+from p2pkit.systems.boinc.protocol import Boinc, BoincConfig
+from p2pkit.systems.boinc.protocol.database import Database
+from p2pkit.systems.boinc.protocol.machine import Machine, kinds_of
+
+SAMPLES, LOUDNESS = 512, 0.6
+"""Length of a recording, and a tone's amplitude in noise of standard deviation 1."""
+
+
+def sky(recordings: int, tones: dict[int, int], seed: int = 7) -> list[Any]:
+    """Return noise recordings; `tones` maps an index to the cycles of an added sine."""
+    noise = np.random.default_rng(seed).normal(size=(recordings, SAMPLES))
+    for index, cycles in tones.items():
+        turns = cycles * np.arange(SAMPLES) / SAMPLES
+        noise[index] += LOUDNESS * np.sin(2 * np.pi * turns)
+    return list(noise.astype(np.float32))
+
+
+class Outcome(NamedTuple):
+    """The error rate and cost of a validation policy."""
+
+    wrong: float  # share of the accepted results that are wrong
+    cost: float  # computations per work unit, including the project's own
+    banned: int  # number of banned hosts
+
+
+def vote(units: int = 2000, hosts: int = 50, seed: int = 7, **settings: Any) -> Outcome:
+    """Run a project's scheduler and validator against many hosts, without a network.
+
+    Hosts request work in random order and answer immediately, so the time-related
+    `settings` of `BoincConfig` have no effect. About ten times as fast as a `Project`.
+
+    Examples
+    --------
+    >>> vote(100, quorum=3)
+    Outcome(wrong=0.0, cost=3.0, banned=0)
+    """
+    return project(units, hosts, seed, **settings)[0]
+
+
+@patient_collector()
+def project(
+    units: int, hosts: int, seed: int, **settings: Any
+) -> tuple[Outcome, Database, set[int]]:
+    """Run `vote`; also return the database and the names of the faulty hosts."""
+    config, rng = BoincConfig.of(**settings), seeded(seed, "crowd")
+    ctx: Any = MockContext(seed, Boinc.codec, 0)
+    node = Boinc(ctx, config)
+    node.bootstrap([])
+    inputs = [b"%d.5" % i for i in range(units)]
+    batch = node.submit(b"compute = lambda data: data", inputs)
+    assert node.project is not None
+    db, validator = node.project.db, node.project.validator
+    scheduler, crowd = validator.scheduler, []
+    for i, kind in enumerate(kinds_of(config, hosts)):
+        machine = Machine(config, rng)
+        machine.kind = kind
+        crowd.append((scheduler.enroll(f"user{i}", str(machine.platform)), machine))
+    while db.left[batch]:
+        if why := scheduler.starved():
+            raise LabError(why)
+        host, machine = rng.choice(crowd)
+        if task := scheduler.issue(host):
+            task.output = machine.hands_in(db.units[task.unit].input)
+            validator.on_result(task, machine.claims_s(config.gflop))
+            ctx.ring_until(0.0, most=1)  # a spot check
+    ended = [unit for unit in db.units.values() if unit.state == "accepted"]
+    # A last-digit difference between platforms is not an error.
+    wrong = sum(abs(float(one.output) - float(one.input)) > 0.5 for one in ended)
+    runs = len(db.tasks) + sum(one.is_checked for one in ended)
+    banned = sum(host.is_banned for host, _ in crowd)
+    outcome = Outcome(wrong / max(1, len(ended)), runs / max(1, units), banned)
+    return outcome, db, {host.name for host, one in crowd if one.kind != "honest"}

@@ -1,0 +1,114 @@
+"""How a volunteer finds its project.
+
+What it shows: one address of any node is enough. A project answers with its master
+page, and a volunteer with a redirect to its project. The redirect is not BOINC's.
+Read next: ``volunteer.py``.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from functools import partial
+from typing import Any
+
+from p2pkit.core import (
+    Address,
+    Joined,
+    LocalProtocolError,
+    Operation,
+    PeerUnreachable,
+    RemoteProtocolError,
+    StreamContext,
+    format_address,
+    parse_address,
+)
+from p2pkit.protocols.http import Request, Response
+from p2pkit.systems.boinc.protocol.machine import Machine
+from p2pkit.systems.boinc.protocol.session import Session, Steps
+from p2pkit.systems.boinc.protocol.volunteer import Attachment, Volunteer
+
+SEEK_S, JOIN_S = 5.0, 20.0
+"""The timeout for each contact, and for joining as a whole."""
+
+
+class Client:
+    """The client side of a node; it has a `volunteer` once it knows a project."""
+
+    def __init__(self, ctx: StreamContext, machine: Machine) -> None:
+        self.ctx, self.machine = ctx, machine
+        self.contacts: Sequence[Address] = ()
+        self.volunteer: Volunteer | None = None
+        self._session: Session | None = None
+        self._joined: Operation[None] = Operation("bootstrap")
+
+    def join(self, contacts: Sequence[Address]) -> Operation[None]:
+        self.contacts = contacts
+        if self._session is None:
+            self._joined.then(lambda _: self.ctx.emit(Joined(1)))
+            self._seek(0)
+        asked = ", ".join(map(format_address, contacts))
+        error = PeerUnreachable(f"no BOINC project answered at {asked}")
+        operation: Operation[None] = Operation("bootstrap")
+        self._joined.then(lambda _: operation.finish(None))
+        self.ctx.after(JOIN_S, partial(operation.fail, error))
+        return operation
+
+    def attach(self, at: Attachment) -> None:
+        self._session = Session(self.ctx, at.project, self._work(at))
+
+    def redirect(self) -> Response:
+        if self.volunteer is None:
+            return Response(503, b"This volunteer has no project yet.\n")
+        url = f"http://{format_address(self.volunteer.at.project)}/"
+        return Response(302, b"", (("Location", url),))
+
+    def on_response(self, sender: Address, response: Response) -> None:
+        if self._session is None or sender != self._session.address:
+            raise RemoteProtocolError("reply out of order")
+        self._session.on_response(response)
+
+    def on_connected(self, peer: Address) -> bool:
+        """Handle a new stream if we opened it, and return whether we did."""
+        if self._session and peer == self._session.address:
+            self._session.on_connected()
+            return True
+        if peer in self.contacts:  # this attempt was abandoned in the meantime
+            self.ctx.close(peer)
+        return peer in self.contacts
+
+    def on_closed(self, peer: Address) -> None:
+        if self._session and peer == self._session.address:
+            self._session.on_closed()
+
+    def inspect(self) -> dict[str, Any]:
+        machine, one = self.machine, self.volunteer
+        return {
+            "role": "volunteer", "kind": machine.kind, "gflops": machine.gflops,
+            "computed": machine.computed, "host": one.at.host if one else 0,
+            "task": one.task if one else "", "has_left": machine.left_s is not None,
+        }  # fmt: skip
+
+    def _seek(self, turn: int) -> None:
+        """Request the master page from each contact in turn."""
+        if self.volunteer is None:
+            if self._session:
+                self._session.end()
+            contact = self.contacts[turn % len(self.contacts)]
+            self._session = Session(self.ctx, contact, self._visit(contact))
+            self.ctx.after(SEEK_S, partial(self._seek, turn + 1))
+
+    def _visit(self, contact: Address) -> Steps[None]:
+        page = yield Request("GET", "/")
+        if b"boinc_scheduler" in page.body:
+            yield from self._work(Attachment(contact))
+        elif found := re.fullmatch(r"http://(.+)/", page.header("location")):
+            try:
+                there = parse_address(found[1])
+            except LocalProtocolError as error:
+                raise RemoteProtocolError("redirect to nowhere") from error
+            self.attach(Attachment(there))
+
+    def _work(self, at: Attachment) -> Steps[None]:
+        self.volunteer = Volunteer(self.ctx, self.machine, at)
+        return self.volunteer.work(self._joined)

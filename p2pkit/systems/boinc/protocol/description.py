@@ -1,0 +1,91 @@
+"""BOINC: actions, scene and tables, see `core.description`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Literal
+
+from p2pkit.core.description import (
+    Actor,
+    Description,
+    PanelTable,
+    Scene,
+    Script,
+    expect,
+)
+from p2pkit.protocols.scripts import (
+    at_random,
+)
+from p2pkit.systems.boinc.protocol.node import Boinc
+
+PROGRAM = b"compute = lambda data: data[::-1]"
+"""What volunteers run on each input: it reverses the bytes."""
+
+Behavior = Literal["honest", "slow", "lying", "colluding", "vanishing", "greedy"]
+
+
+def submit(node: Actor, text: str = "hello", units: int = 2) -> Script:
+    """Have the project send work units to volunteers and validate their results."""
+    stage, project = node.stage, node.stage[0]
+    inputs = [f"{text} {number}".encode() for number in range(units)]
+    batch = yield project.submit(PROGRAM, inputs)
+
+    def is_done() -> Script:
+        return not (yield project.left(batch))
+
+    yield from stage.until(is_done, f"the results of {batch}", 60)
+    ended = yield project.units(batch)
+    wrong = sum(one.output != one.input[::-1] for one in ended)
+    expect(not wrong, f"{wrong} of {units} work units of {batch} have no true result")
+    tasks = sum(len(one.tasks) for one in ended)
+    return f"{project} validated {units} work units from {tasks} tasks."
+
+
+def become(node: Actor, behavior: Behavior = "lying") -> Script:
+    """Change how this volunteer behaves."""
+    yield node.become(behavior)
+    return f"{node} is {behavior} from now on."
+
+
+def _tables(node: Boinc) -> Iterator[PanelTable]:
+    if node.project is None:
+        it = node.inspect()
+        row = (it["host"], it["kind"], it["task"], it["computed"])
+        yield PanelTable("Volunteer", ("host", "behavior", "task", "computed"), [row])
+        return
+    db = node.project.db
+    hosts = (
+        (one.name, one.confirmed, one.outvoted, one.credit, one.is_banned)
+        for one in db.hosts.values()
+    )
+    yield PanelTable("Hosts", ("host", "valid", "invalid", "credit", "banned"), hosts)
+    units = (
+        (one.name, one.state, [task.state for task in one.tasks])
+        for one in reversed(db.units.values())
+    )
+    yield PanelTable("Work units", ("unit", "state", "tasks"), units)
+
+
+DESCRIPTIONS = {
+    Boinc: Description(
+        title="BOINC",
+        summary="Volunteer computing: the project, n00, sends each work unit to two "
+        "volunteers and accepts a result when they agree.",
+        hints=(
+            "Make a volunteer lie, then select n00 to see it outvoted and banned.",
+            "Kill a volunteer while it computes: its task is reissued later.",
+        ),
+        actions=(submit, become),
+        scene=Scene(
+            at_random(submit),
+            nodes=12,
+            min_nodes=4,
+            options={"gflop": 1.0, "gflops": 1.0},
+        ),
+        tables=_tables,
+        colors=("Request", "Response"),
+        service="p2pkit.systems.boinc.cli:prepare",
+        wire="p2pkit.systems.boinc.wire:WIRE",
+        layers="scapy.packet:Raw",
+    )
+}

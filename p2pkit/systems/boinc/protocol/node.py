@@ -1,0 +1,141 @@
+"""A BOINC node: the project if it starts without contacts, otherwise a volunteer."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, ClassVar
+
+import msgspec
+
+from p2pkit.core import Address, Contact, Edge, Joined, LocalProtocolError, Operation
+from p2pkit.core.context import Protocol, StreamContext, done
+from p2pkit.protocols.http import Request, Response
+from p2pkit.systems.boinc.protocol.client import Client
+from p2pkit.systems.boinc.protocol.config import BoincConfig
+from p2pkit.systems.boinc.protocol.database import Database, Host, Row, Unit
+from p2pkit.systems.boinc.protocol.machine import Machine
+from p2pkit.systems.boinc.protocol.project import Project
+from p2pkit.systems.boinc.protocol.server import Server
+from p2pkit.systems.boinc.protocol.volunteer import Attachment
+from p2pkit.systems.boinc.protocol.wire import MAX_BYTES, BoincCodec, UploadFraming
+
+
+class Saved(msgspec.Struct):
+    kind: str
+    attachment: Attachment | None = None
+    secret: bytes = b""
+    rows: list[Row] = []
+
+
+class Boinc(Protocol):
+    """A BOINC project, or a volunteer that runs whatever its project has signed."""
+
+    codec: ClassVar[BoincCodec] = BoincCodec(MAX_BYTES)
+    framing: ClassVar[UploadFraming] = UploadFraming(MAX_BYTES)
+    carrier: ClassVar[str] = "stream"
+    topology = None  # any node leads to the project
+    Config: ClassVar[type[BoincConfig]] = BoincConfig
+
+    def __init__(self, ctx: StreamContext, config: BoincConfig | None = None) -> None:
+        super().__init__(ctx, config or BoincConfig())
+        self.machine = Machine(self.config, ctx.rng)
+        self.project: Project | None = None
+        self._client, self._server = Client(ctx, self.machine), Server(ctx)
+
+    def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
+        """Attach to the project behind the contacts; without any, become one."""
+        self.contacts = [one for one in contacts if one != self.ctx.me.address]
+        if not (self.contacts or self.project or self._client.volunteer):
+            self.found(self.ctx.rng.randbytes(32))
+        if self.project or self._client.volunteer:
+            self.ctx.emit(Joined(0 if self.project else 1))
+            return done("bootstrap")
+        return self._client.join(self.contacts)
+
+    def found(self, secret: bytes, rows: Iterable[Row] = ()) -> None:
+        """Become the project with this secret and these saved database rows."""
+        db = Database(self.ctx, rows)
+        self.project = Project(db, self.config, secret, self.machine)
+
+    def invitation(self) -> dict[str, str]:
+        """Return the URL and the key with which a BOINC client attaches."""
+        return {"url": self._own().url, "key": self._own().accounts.guest_key}
+
+    def submit(self, program: bytes, inputs: Sequence[bytes]) -> str:
+        """Submit a program to run on each input; return the name of the batch."""
+        project = self._own()
+        return project.submit(f"batch{len(project.db.batches)}", program, inputs)
+
+    def left(self, batch: str) -> int:
+        """Return how many units of a batch have not ended."""
+        return self._own().db.left[batch]
+
+    def starved(self, gone: int = 0) -> str:
+        """Return why no unit can progress without `gone` hosts; else empty."""
+        return self._own().scheduler.starved(gone)
+
+    def units(self, batch: str) -> list[Unit]:
+        """Return a copy of a batch's units, in the order of its inputs."""
+        data = msgspec.msgpack.encode(self._own().db.units_of(batch))
+        return msgspec.msgpack.decode(data, type=list[Unit])
+
+    def hosts(self) -> list[Host]:
+        """Return the record of every host."""
+        return [msgspec.structs.replace(one) for one in self._own().db.hosts.values()]
+
+    def cancel(self, batch: str, why: str = "it was canceled") -> None:
+        """Cancel the unfinished units of a batch."""
+        self._own().cancel(batch, why)
+
+    def become(self, kind: str) -> None:
+        """Set the behavior: honest, slow, lying, colluding, vanishing or greedy."""
+        self.machine.become(kind)
+
+    def capacity(self, from_s: float, until_s: float) -> float:
+        """Return the GFLOP that speed and uptime allowed in an interval."""
+        return self.machine.capacity(from_s, until_s)
+
+    def receive(self, sender: Address, message: Request | Response) -> None:
+        if isinstance(message, Response):
+            self._client.on_response(sender, message)
+        elif self.project:
+            self._server.serve(sender, message, self.project)
+        else:
+            self._server.reply(sender, message, self._client.redirect())
+
+    def on_connected(self, peer: Address) -> None:
+        if not self._client.on_connected(peer):
+            self._server.await_request(peer)
+
+    def on_closed(self, peer: Address) -> None:
+        self._server.on_closed(peer)
+        self._client.on_closed(peer)
+
+    def neighbors(self) -> Iterator[Edge]:
+        if (one := self._client.volunteer) and self.machine.left_s is None:
+            number = self.choose_id(self.ctx.rng, one.at.project, self.config)
+            kind = "computing" if one.task else "idle"
+            yield Edge(kind, Contact(number, one.at.project))
+
+    def inspect(self) -> dict[str, Any]:
+        return (self.project or self._client).inspect()
+
+    def save(self) -> bytes:
+        volunteer = self._client.volunteer
+        saved = Saved(self.machine.kind, volunteer.at if volunteer else None)
+        if self.project:
+            saved.secret, saved.rows = self.project.secret, self.project.db.rows()
+        return msgspec.msgpack.encode(saved)
+
+    def restore(self, saved: bytes) -> None:
+        kept = msgspec.msgpack.decode(saved, type=Saved)
+        self.machine.kind = kept.kind
+        if kept.secret:
+            self.found(kept.secret, kept.rows)
+        elif kept.attachment:
+            self._client.attach(kept.attachment)
+
+    def _own(self) -> Project:
+        if self.project is None:
+            raise LocalProtocolError("this is a volunteer: ask the project, node 0")
+        return self.project

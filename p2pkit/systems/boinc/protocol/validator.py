@@ -1,0 +1,146 @@
+"""The validator: counts votes, grants credit, and reverts a saboteur's results.
+
+What it shows: voting identifies the minority; only a spot check identifies a wrong
+result. Catching a saboteur once is enough if all its earlier results are recomputed.
+
+Source: Sarmenta 2002, spot-checking with blacklisting and backtracking.
+Read next: ``volunteer.py``, the client side.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from p2pkit.core import Operation
+from p2pkit.systems.boinc.protocol.config import BoincConfig
+from p2pkit.systems.boinc.protocol.database import Database, Host, Task, Unit
+from p2pkit.systems.boinc.protocol.events import (
+    Accepted,
+    Banned,
+    Credited,
+    GivenUp,
+    TaskFailed,
+)
+from p2pkit.systems.boinc.protocol.replication import credit_for, is_hopeless, leaders
+from p2pkit.systems.boinc.protocol.scheduler import MAX_TASKS, Scheduler
+
+MAX_FAILURES = 3
+"""Number of hosts on which a work unit must crash before it is abandoned."""
+
+Compute = Callable[[Unit], Operation[bytes]]
+
+
+class Validator:
+    """The validator of work units; `compute` runs one on the project's machine."""
+
+    def __init__(self, db: Database, config: BoincConfig, compute: Compute) -> None:
+        self.db, self.config, self.compute = db, config, compute
+        self.scheduler = Scheduler(db, config, self.review)
+        self.on_end: Callable[[Unit], None] = lambda unit: None
+
+    def on_result(self, task: Task, claim: float) -> None:
+        task.claim = claim
+        unit = self.scheduler.end(task, "returned")
+        if (
+            unit.state == "open"
+            and self.db.ctx.rng.random() < self.config.spot_probability
+        ):
+            self.spot_check(unit)
+        self.review(unit)
+
+    def on_failure(self, task: Task, why: str, *, has_run: bool) -> None:
+        unit = self.scheduler.end(task, "failed" if has_run else "lost")
+        unit.error = why if unit.ended_s is None else unit.error
+        self.db.put(unit, TaskFailed(task.name, task.host, why))
+        self.review(unit)
+
+    def review(self, unit: Unit) -> None:
+        """Accept, abandon or requeue a work unit, given the state of its tasks."""
+        if unit.state == "open":
+            if len(most := leaders(unit)) >= unit.quorum:
+                self._accept(unit, most[0].output)
+            elif len(unit.having("failed")) >= MAX_FAILURES:
+                self.give_up(unit, f"it failed on {MAX_FAILURES} hosts: {unit.error}")
+            elif len(unit.tasks) >= MAX_TASKS and not unit.having("running"):
+                self.give_up(unit, f"{MAX_TASKS} copies brought no quorum in time")
+        if unit.state == "accepted":
+            self._judge(unit)
+        self.scheduler.queue(unit)
+
+    def give_up(self, unit: Unit, why: str) -> None:
+        unit.state, unit.error = "failed", why
+        self._close(unit, GivenUp(unit.name, why))
+
+    def spot_check(self, unit: Unit) -> None:
+        def on_truth(truth: Operation[bytes]) -> None:
+            if unit.state == "checking":
+                unit.state, unit.is_checked = "open", truth.error is None
+                if unit.is_checked:
+                    self._accept(unit, truth.result)
+                self.review(unit)
+                self.db.commit()
+
+        unit.state = "checking"
+        self.db.ctx.after(0, lambda: self.compute(unit).then(on_truth))
+
+    def _accept(self, unit: Unit, output: bytes) -> None:
+        unit.state, unit.output, unit.error = "accepted", output, ""
+        hosts = (one.host for one in unit.having("returned") if one.output == output)
+        self._close(unit, Accepted(unit.name, tuple(hosts)))
+
+    def _close(self, unit: Unit, event: Accepted | GivenUp) -> None:
+        unit.ended_s = self.db.now()
+        self.db.left[unit.batch] -= 1
+        self.db.put(unit, event)
+        self.scheduler.queue(unit)
+        self.on_end(unit)
+
+    def _judge(self, unit: Unit) -> None:
+        """Compare each new result with the accepted one; score and credit hosts."""
+        caught = []
+        for task in unit.having("returned"):
+            host, is_valid = self.db.hosts[task.host], task.output == unit.output
+            task.state = "valid" if is_valid else "invalid"
+            if is_valid:
+                self._pay(task, credit_for(task, unit, self.config))
+            # A result compared only with itself is no evidence about its host.
+            if (unit.quorum > 1 or unit.is_checked) and not task.is_scored:
+                task.is_scored = True
+                host.confirmed += is_valid
+                host.outvoted += not is_valid
+                host.streak = host.streak + 1 if is_valid else 0
+                self.db.put(host)
+            if not is_valid and (unit.is_checked or is_hopeless(host, self.config)):
+                caught.append(host)
+        for host in caught:
+            self._ban(host, unit.batch)
+
+    def _pay(self, task: Task, credit: float) -> None:
+        host = self.db.hosts[task.host]
+        task.credit += credit
+        host.credit += credit
+        self.db.put(host, Credited(task.name, host.name, credit))
+
+    def _ban(self, host: Host, batch: str) -> None:
+        """Ban a host and void its votes in this batch and all unfinished ones."""
+        host.is_banned = True
+        self.db.put(host, Banned(host.name))
+        for task in self.scheduler.given[host.name]:
+            unit = self.db.units[task.unit]
+            is_current = unit.batch == batch or self.db.left[unit.batch]
+            if task.state == "valid" and is_current and not unit.is_checked:
+                self._reopen(unit)
+            if task.ended_s is None:
+                self.scheduler.end(task, "lost")
+            elif task.state == "returned":
+                task.state = "invalid"
+            self.db.put(unit)
+            self.review(unit)
+
+    def _reopen(self, unit: Unit) -> None:
+        unit.state, unit.ended_s, unit.quorum = "open", None, self.config.quorum
+        self.db.left[unit.batch] += 1
+        for task in unit.having("valid", "invalid"):
+            if task.credit:
+                self._pay(task, -task.credit)
+            task.state = "invalid" if self.db.hosts[task.host].is_banned else "returned"

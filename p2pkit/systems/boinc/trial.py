@@ -1,0 +1,62 @@
+"""The trial of BOINC and its seeded bugs, for `p2pkit.harness.zoo`."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any
+
+from p2pkit.cluster.nemesis import Chaos
+from p2pkit.core import RequestTimeout
+from p2pkit.harness.safeguards import (
+    TakeOut,
+    random_value,
+)
+from p2pkit.harness.trial import Trial
+from p2pkit.observe.verdict import Verdict
+from p2pkit.systems.boinc.protocol import Boinc
+
+_REVERSE = b"compute = lambda data: data[::-1]"
+
+
+def _computes(run: Any) -> Verdict:
+    """Whether each unit has its true result, and no more was paid than it is worth."""
+    project = run[0]
+    run[1].become("lying")
+    run[2].become("greedy")
+    run[3].become("vanishing")
+    last = project.submit(_REVERSE, [b"last %d" % i for i in range(12)])
+    with suppress(RequestTimeout):
+        run.wait_until(lambda _: not project.inspect()["left"], timeout_s=120)
+    calls = [one for one in run.history if one.verb == "submit" and one.outcome == "ok"]
+    batches = sorted({last, *(one.result for one in calls)})
+    units = [unit for batch in batches for unit in project.units(batch)]
+    right = sum(
+        unit.output == unit.input[::-1]
+        and all(task.credit < 2 * run.config.gflop for task in unit.tasks)
+        for unit in units
+    )
+    return Verdict("each unit has its true result, fairly paid", right, len(units))
+
+
+WHOLE = {
+    "boinc": Trial(
+        Boinc,
+        {"submit": lambda rng: (_REVERSE, [random_value(rng), random_value(rng)])},
+        [_computes],
+        nodes=6,
+        rate_hz=3.0,
+        lasts_s=10.0,
+        chaos=Chaos(kill=4, cut=2, at_once=2, lasts_s=9.0),
+        gflop=2.0,
+        gflops=1.0,
+        deadline_s=8.0,
+    ),
+}
+
+BUGS: dict[str, dict[str, TakeOut]] = {
+    "boinc": {
+        "asks a second host": {"quorum": 1},
+        "sets deadlines": {"deadline_s": 1e9},
+        "pays by its own estimate": {"credit": "claimed"},
+    },
+}

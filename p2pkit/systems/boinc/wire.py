@@ -1,0 +1,22 @@
+"""Classifies BOINC's HTTP messages without decoding them."""
+
+from __future__ import annotations
+
+from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.wires.types import Types
+from p2pkit.observe.capture.wires.wire import Wire
+from p2pkit.protocols.http import HttpFraming
+from p2pkit.systems.boinc.protocol.wire import MAX_BYTES
+
+
+def types(payload: Stretches) -> Types:
+    """Classify each plain HTTP message as a request or a response."""
+    found = Types.unknown(len(payload), ["Request", "Response"])
+    asks = payload.starts_with(b"GET /") | payload.starts_with(b"POST /")
+    found.codes[asks] = found.code("Request")
+    found.codes[payload.starts_with(b"HTTP/1.")] = found.code("Response")
+    return found
+
+
+# Not BOINC's own framing, which also delivers the parts of an unfinished upload
+WIRE = Wire("boinc", framing=HttpFraming(MAX_BYTES), look=types)

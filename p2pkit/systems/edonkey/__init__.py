@@ -1,0 +1,1 @@
+"""eDonkey: file sharing with index servers, upload queues and credits."""

@@ -1,0 +1,77 @@
+"""The rows of eDonkey in the attack matrix: pollution and free riding."""
+
+from __future__ import annotations
+
+from statistics import fmean
+from typing import Any
+
+from p2pkit.classroom.matrix.model import (
+    Arena,
+    Attack,
+    Outcome,
+    attackers_share,
+)
+from p2pkit.core.driver import seeded
+from p2pkit.systems.edonkey.protocol import Ed2kServer, Edonkey
+
+LIMIT_S = 90.0
+"""A download that has not ended by then counts as wrong."""
+
+TAKEN = "free riders' share of the data"
+
+
+def _donkeys(arena: Arena, attackers: int, own: Any, **settings: Any) -> list[Any]:
+    """Return six eDonkey peers at one server; the last ones attack, with `own`."""
+    server, peers = arena.add(Ed2kServer).ctx.me.address, []
+    settings |= {"part_bytes": 10_240, "credit_bytes": 1100, "max_upload": 10_000.0}
+    for number in range(6):
+        attacks = number >= 6 - attackers
+        changes = own if attacks else {}
+        peers.append(arena.add(Edonkey, attacks=attacks, **settings | changes))
+        arena.sim.run(peers[-1].bootstrap([server]), 10)
+    return peers
+
+
+def donkey_free_riding(seed: int, attacked: bool, **settings: Any) -> Outcome:
+    """Measure the share of a minute's data that goes to 3 free riders among 6."""
+    arena, rng = Arena(seed), seeded(seed, "content")
+    peers = _donkeys(arena, 3 * attacked, {"slots": 0}, slots=1, **settings)
+    links = [peer.share("file", rng.randbytes(300_000)) for peer in peers[:3]]
+    arena.sim.advance(1)
+    for peer in rng.sample(peers, len(peers)):
+        for link in links:
+            peer.download(link)
+    arena.sim.advance(60)
+    return attackers_share(arena)
+
+
+class _AnyHash:
+    def __eq__(self, other: object) -> bool:
+        return True
+
+    __hash__ = object.__hash__
+
+
+def donkey_pollution(seed: int, attacked: bool, hashes: bool) -> Outcome:
+    """Measure the share of wrong downloads when one of two sources sends zeros."""
+    arena, data = Arena(seed), seeded(seed, "content").randbytes(60_000)
+    source, *downloaders, polluter = _donkeys(arena, attacked, {})
+    link = source.share("file", data)
+    polluter.share("file", data)
+    for file in polluter.files.values() if attacked else ():
+        file.store.write(0, bytes(len(data)))
+    arena.sim.advance(1)
+    downloads = [one.download(link) for one in downloaders]
+    for file in () if hashes else (x for it in downloaders for x in it.files.values()):
+        file.hashes = [_AnyHash()] * 6
+    arena.sim.run_until(lambda: all(one.done for one in downloads), LIMIT_S)
+    return arena.outcome(fmean(not x.done or x.result != data for x in downloads))
+
+
+ATTACKS = [
+    Attack("eDonkey", "content pollution", "share of files that are wrong",
+           donkey_pollution, {"hashes": False}, {"part hashes": {"hashes": True}},
+           ["part hashes"]),
+    Attack("eDonkey", "free riding", TAKEN, donkey_free_riding,
+           {"credits": False}, {"credits": {"credits": True}}),
+]  # fmt: skip

@@ -1,0 +1,176 @@
+"""eDonkey: actions, scene and tables, see `core.description`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from p2pkit.core.description import (
+    WORDS,
+    Actor,
+    Description,
+    PanelTable,
+    Peer,
+    Scene,
+    Script,
+    Stage,
+    expect,
+)
+from p2pkit.systems.edonkey.protocol.node import Edonkey
+from p2pkit.systems.edonkey.protocol.server import Ed2kServer
+
+PART_BYTES = 10_240
+
+
+def _content(name: str) -> bytes:
+    return (name.encode() * 4 * PART_BYTES)[: 4 * PART_BYTES - 1]
+
+
+def _song(node: Actor) -> str:
+    return f"{WORDS[node.index % len(WORDS)]} song {node.index}.mp3"
+
+
+def share(node: Actor, name: str = "holiday film.avi") -> Script:
+    """Share a generated file, and offer it to the server."""
+    link = yield node.share(name, _content(name[:255]))
+    return f"{node} shares {link}"
+
+
+def search(node: Actor, words: str = "song") -> Script:
+    """Ask the server for files with these words in their names."""
+    hits = yield node.search(words)
+    names = ", ".join(f"{one.name} ({one.sources})" for one in hits[:5])
+    return f"{node} found {len(hits)} files; with their sources: {names or 'none'}."
+
+
+def download(node: Actor, words: str = "birch") -> Script:
+    """Search, then download the first hit from all of its sources."""
+    hits = yield node.search(words)
+    expect(hits, f"the server lists no file that matches {words!r}")
+    data = yield node.download(hits[0].link)
+    return f"{node} has verified all {len(data):,} bytes of {hits[0].name!r}."
+
+
+def set_firewalled(node: Actor, firewalled: bool = True) -> Script:
+    """Refuse or accept incoming connections, and log in again."""
+    number = yield node.set_firewalled(firewalled)
+    return f"The server gave {node} the id {number}."
+
+
+def _setup(stage: Stage) -> Script:
+    peers = stage.alive[1:]
+    yield [one.set_firewalled() for one in peers if one.index % 4 == 0]
+    yield [one.share(_song(one), _content(_song(one))) for one in peers]
+
+
+def _download(stage: Stage) -> Script:
+    peers = [one for one in stage.alive if one.index]
+    node = stage.pick(peers)
+    owner = stage.pick(one for one in peers if one.index != node.index)
+    name = _song(owner)
+    link = yield owner.share(name, _content(name))
+    ours, theirs = yield [node.inspect(), owner.inspect()]
+    if ours["is_low"] and theirs["is_low"]:
+        return f"{node} cannot connect to {owner}: neither has a high id."
+    yield node.apply(_drop_copy, name)
+    expect((yield node.download(link)) == _content(name), f"{node} got other content")
+    how = ", whose owner has a low id" if theirs["is_low"] else ""
+    return f"{node} downloaded {name!r}{how}."
+
+
+def _drop_copy(node: Edonkey, name: str) -> None:
+    for file in list(node.files.values()):
+        if file.link.name == name and file.is_complete:
+            node.unshare(str(file.link))
+
+
+def _server_tables(server: Ed2kServer) -> Iterator[PanelTable]:
+    clients = (
+        (Peer(x.address), x.endpoint.id, x.endpoint.is_low, len(x.offers))
+        for x in server.clients.values()
+        if x.address
+    )
+    yield PanelTable("Clients", ("peer", "id", "low id", "files"), clients)
+    files = (
+        (
+            next(iter(holders.values())).offers[key][0].name,
+            [Peer(one.address) for one in holders.values() if one.address],
+        )
+        for key, holders in server.index.items()
+    )
+    yield PanelTable("Index", ("file", "sources"), files)
+
+
+def _tables(node: Edonkey) -> Iterator[PanelTable]:
+    if node.server:
+        yield from _server_tables(node.server)
+        return
+    session, uploads = node.session, node.uploads
+    login = [
+        (Peer(x), session.id, session.endpoint.is_low) for x in session.servers[:1]
+    ]
+    yield PanelTable(
+        "Server", ("node", "our id", "low id"), login if session.id else []
+    )
+    files = (
+        (one.link.name, f"{one.have.bit_count()} of {one.parts}")
+        for one in node.files.values()
+    )
+    yield PanelTable("Files", ("name", "verified parts"), files)
+    waiting = sorted(uploads.queue.values(), key=uploads.score, reverse=True)
+    rows = (
+        (
+            Peer((one.peer.stream[0], one.peer.port)),
+            round(uploads.factor(one.peer.user), 1),
+            "in a slot"
+            if one.peer.user in uploads.slots
+            else round(uploads.score(one)),
+        )
+        for one in (*uploads.slots.values(), *waiting)
+    )
+    yield PanelTable("Upload queue", ("peer", "credit", "score"), rows)
+
+
+_PEER = Description(
+    title="eDonkey",
+    summary="Peers search and find sources at the server, n00, then queue at each "
+    "source for parts; a peer with a low id is reached by a callback.",
+    hints=(
+        "Select n00 to see the index, and which peers have low ids.",
+        "Download 'ember' at n01: its owner n04 has a low id, and calls back.",
+        "Kill n00: running transfers finish, but no new source is found.",
+    ),
+    actions=(search, download, share, set_firewalled),
+    scene=Scene(
+        _download,
+        _setup,
+        latency_s=0.05,
+        nodes=12,
+        min_nodes=3,
+        options={
+            "part_bytes": PART_BYTES,
+            "credit_bytes": PART_BYTES,
+            "max_upload": 4.0 * PART_BYTES,
+            "slots": 1,
+        },
+    ),
+    tables=_tables,
+    colors=("SendingPart", "FoundSources", "CallbackRequested", "SlotGiven"),
+    layout="radial",
+    service="p2pkit.systems.edonkey.cli:prepare",
+    wire="p2pkit.systems.edonkey.wire:WIRE",
+    layers="p2pkit.observe.capture.layers.edonkey:Edonkey",
+    trial="p2pkit.systems.edonkey.trial:TRIAL",
+)
+
+DESCRIPTIONS = {
+    Edonkey: _PEER,
+    Ed2kServer: replace(
+        _PEER,
+        title="eDonkey server",
+        actions=(),
+        scene=Scene(protocol=Edonkey),
+        tables=_server_tables,
+        service=None,
+    ),
+}

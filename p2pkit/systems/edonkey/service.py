@@ -1,0 +1,138 @@
+"""eDonkey on disk: shared files, and downloads that can be resumed."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import sys
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from p2pkit.core import LocalProtocolError, P2PError
+from p2pkit.systems.edonkey.protocol.config import PART_BYTES
+from p2pkit.systems.edonkey.protocol.files import Ed2kLink, File
+
+
+class PathStore:
+    """A `Store` in a file, which is opened for each access so that many can be shared.
+
+    With `is_final`, reading fails once the file has been modified.
+    """
+
+    def __init__(self, path: Path, *, is_final: bool) -> None:
+        self.path = path
+        self._version = _version(path.stat()) if is_final else None
+
+    def read(self, start: int, length: int) -> bytes:
+        """Return bytes from `start` on; fewer than `length` at the end."""
+        try:
+            with self.path.open("rb", buffering=0) as file:
+                if self._version in (None, _version(os.fstat(file.fileno()))):
+                    file.seek(start)
+                    return file.read(length)
+            reason = f"{self.path} has changed since it was hashed: share it again"
+        except OSError as error:
+            reason = f"cannot read {self.path}: {error.strerror}"
+        raise P2PError(reason)
+
+    def write(self, start: int, data: bytes) -> None:
+        """Write bytes at `start`."""
+        try:
+            with self.path.open("r+b") as file:
+                file.seek(start)
+                file.write(data)
+        except OSError as error:
+            reason = f"cannot write {self.path}: {error.strerror}"
+            raise P2PError(reason) from error
+
+
+def _version(stat: os.stat_result) -> tuple[int, int]:
+    return stat.st_size, stat.st_mtime_ns
+
+
+def hash_file(path: Path, part_bytes: int = PART_BYTES) -> File:
+    """Hash a file on disk, for `Edonkey.add_file`."""
+    store = PathStore(path, is_final=True)
+    return File.hashed(path.name, path.stat().st_size, store, part_bytes)
+
+
+def files_in(paths: Iterable[Path]) -> Iterator[Path]:
+    """Yield the given files, and those in folders except dot files and symlinks."""
+    for path in paths:
+        if path.is_file():
+            yield path
+        elif path.is_dir():
+            inside = sorted(x for x in path.iterdir() if not x.name.startswith("."))
+            yield from files_in(one for one in inside if not one.is_symlink())
+        else:
+            reason = f"cannot share {path}: it is not a regular file or a folder"
+            raise LocalProtocolError(reason)
+
+
+def has_content(path: Path, link: Ed2kLink) -> bool:
+    """Return whether a file exists and has the link's size and hash."""
+    if not path.is_file() or path.stat().st_size != link.size_bytes:
+        return False
+    return hash_file(path).link.hash == link.hash
+
+
+@contextmanager
+def downloading(link: Ed2kLink, folder: Path) -> Iterator[File]:
+    """Yield the file ``HASH.part`` in a folder, and rename it once complete.
+
+    It holds only content, at the final offsets: hashing shows which parts are present.
+    """
+    target, part = folder / link.name, folder / f"{link.hash.hex().upper()}.part"
+    _require_unused(target)
+    folder.mkdir(parents=True, exist_ok=True)
+    if part.is_symlink() or (part.exists() and not part.is_file()):
+        reason = f"{part} is not a regular file: remove it"
+        raise LocalProtocolError(reason)
+    with part.open("ab") as held:
+        _lock(held.fileno(), part)
+        try:
+            _require_room(link, part)
+            file = File(link, PathStore(part, is_final=False), PART_BYTES)
+            yield file
+        except BaseException:
+            if part.exists() and not part.stat().st_size:
+                part.unlink()
+            raise
+    if file.is_complete:
+        _require_unused(target)
+        part.rename(target)
+
+
+def _require_room(link: Ed2kLink, part: Path) -> None:
+    present, free = part.stat().st_size, shutil.disk_usage(part.parent).free
+    if present > link.size_bytes:
+        reason = f"{part} is larger than the link says: fix the link or remove it"
+        raise LocalProtocolError(reason)
+    if link.size_bytes - present > free:
+        reason = (
+            f"{link.name!r} has {link.size_bytes:,} bytes, and {part.parent} has "
+            f"room for {free:,}: choose another folder"
+        )
+        raise LocalProtocolError(reason)
+
+
+def _require_unused(target: Path) -> None:
+    if os.path.lexists(target):
+        reason = (
+            f"{target} exists with other content: move it, or choose another folder"
+        )
+        raise LocalProtocolError(reason)
+
+
+def _lock(descriptor: int, part: Path) -> None:
+    if sys.platform != "win32":
+        import fcntl
+
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError as error:
+            reason = (
+                f"another process is downloading to {part}: wait for it, or stop it"
+            )
+            raise LocalProtocolError(reason) from error

@@ -1,0 +1,23 @@
+"""Classifies eDonkey's messages by their opcode, without decoding them."""
+
+from __future__ import annotations
+
+from p2pkit.observe.capture.stretches import Stretches
+from p2pkit.observe.capture.wires.types import Types
+from p2pkit.observe.capture.wires.wire import Wire
+from p2pkit.systems.edonkey.protocol.messages import Login
+from p2pkit.systems.edonkey.protocol.wire import EDONKEY, HEADER, KINDS
+
+
+def types(payload: Stretches) -> Types:
+    """Return the type of each message; the codec separates Login from Hello."""
+    found = Types.unknown(len(payload))
+    is_plain = (payload.length >= HEADER.size) & (payload.byte(0) == EDONKEY)
+    opcodes = payload.byte(HEADER.size - 1)
+    for opcode, kind in KINDS.items():
+        if kind is not Login:
+            found.codes[is_plain & (opcodes == opcode)] = found.code(kind.__name__)
+    return found
+
+
+WIRE = Wire("edonkey", look=types)

@@ -1,0 +1,29 @@
+"""What IPFS adds to the command line: an option of ``node``, and links for ``get``."""
+
+from __future__ import annotations
+
+import os
+import re
+from typing import Annotated
+
+import typer
+
+from p2pkit.cli.links import LinkHandler
+from p2pkit.cli.options import ADDRESS
+
+Gateway = Annotated[
+    str | None, typer.Option(metavar=ADDRESS, help="ipfs: address of the HTTP gateway.")
+]
+
+
+def _is_ipfs(what: str) -> bool:
+    """Distinguish a CAR file or a CID, even a mistyped one, from a torrent."""
+    cid = r"(/ipfs/|ipfs://).*|((Qm|baf)[^\W_]*|[bBfkz][^\W_]{40,})(/.*)?"
+    if what.lower().endswith(".torrent") and os.path.isfile(what):
+        return False
+    return bool(re.fullmatch(rf"{cid}|(?!magnet:).*\.(?i:car)", what.strip()))
+
+
+LINKS = LinkHandler(
+    "a CID[/PATH] or CAR file", _is_ipfs, "p2pkit.systems.ipfs.cli:run_get"
+)

@@ -1,0 +1,197 @@
+"""The IPFS gateway: ``GET /ipfs/CID/path``, for programs that speak only HTTP.
+
+With ``format=raw`` or ``format=car`` the client gets blocks and can verify them, so it
+need not trust the gateway. Otherwise it gets the file itself, unverified.
+Source: the Trustless Gateway and Path Gateway specifications of IPFS.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import html
+import mimetypes
+import re
+from collections.abc import AsyncGenerator, Iterable, Iterator
+from itertools import chain
+from math import inf
+from typing import TypeVar
+from urllib.parse import quote
+
+from p2pkit.core import LocalProtocolError
+from p2pkit.net.node import NetNode
+from p2pkit.protocols.http import Headers, Request, Response
+from p2pkit.systems.ipfs.protocol import car
+from p2pkit.systems.ipfs.protocol.cid import Cid, parse_path
+from p2pkit.systems.ipfs.protocol.dag import Blocks, Extent, NotFound, walk
+from p2pkit.systems.ipfs.protocol.exporter import read, resolve, scan
+from p2pkit.systems.ipfs.protocol.unixfs import DagNode, Link
+from p2pkit.systems.web import Streamed, text
+
+T = TypeVar("T")
+
+IPLD = "application/vnd.ipld."
+_ENTITY_BYTES = re.compile(r"(-?[0-9]{1,19}):(-?[0-9]{1,19}|\*)")
+
+
+async def answer(node: NetNode, request: Request) -> Response | Streamed:
+    """Serve a request from an `Ipfs` node's store, fetching missing blocks."""
+    if not request.path.startswith("/ipfs/"):
+        return text(404, "this is an IPFS gateway: ask for /ipfs/CID")
+    reply = Reply(node, request)
+    try:
+        return await reply.make()
+    except LocalProtocolError as error:
+        return text(400, str(error))
+    except NotFound as error:
+        return text(404 if reply.may_fetch else 412, str(error))
+
+
+class Reply:
+    """Builds the response to one request."""
+
+    def __init__(self, node: NetNode, request: Request) -> None:
+        self.node, self.request = node, request
+        self.blocks: Blocks = node.protocol.blocks
+        self.options = _accepted(request.header("accept")) | request.query
+        self.may_fetch = "only-if-cached" not in request.header("cache-control")
+        self.path: list[Cid] = []  # the blocks from the root to the target
+
+    async def make(self) -> Response | Streamed:
+        """Resolve the path, and respond in the requested format."""
+        form = self._option("format", "", "raw", "car")
+        root, names = parse_path(self.request.path)
+        self.path = [c async for c in self._fetching(resolve(self.blocks, root, names))]
+        cid = self.path[-1]
+        if form == "raw":
+            headers = self._headers(f"{IPLD}raw", f"{cid}.raw", f"{cid}.bin")
+            return Response(200, self.blocks[cid], headers)
+        if form == "car":
+            return self._car(cid)
+        if self._open(cid).is_folder:
+            return await self._folder(cid)
+        return self._file(cid, names[-1] if names else "")
+
+    def _car(self, cid: Cid) -> Streamed:
+        self._option("car-version", "1")
+        self._option("car-order", "dfs", "unk")
+        dups = self._option("car-dups", "n", "y")
+        span = self.options.get("entity-bytes", "")
+        scope = self._option("dag-scope", "all", "entity", "block")
+        steps: Iterable[object] = [cid]
+        if span or scope == "entity":
+            steps = self._entity(cid, span or "0:*")
+        elif scope == "all":
+            self._open(cid)
+            steps = walk(self.blocks, cid, repeat=dups == "y")
+
+        async def body(start: int, end: int) -> AsyncGenerator[bytes, None]:
+            yield car.header(cid)
+            sent = set[Cid]()
+            async for one in self._fetching(chain(self.path[:-1], steps)):
+                if isinstance(one, Cid) and (dups == "y" or one not in sent):
+                    sent.add(one)
+                    yield car.section(one, self.blocks[one])
+
+        kind = f"{IPLD}car; version=1; order=dfs; dups={dups}"
+        tag = f"{cid}.car.{scope}.{dups}{span}"
+        return Streamed(body, None, self._headers(kind, tag, f"{cid}.car"))
+
+    def _entity(self, cid: Cid, span: str) -> Iterator[object]:
+        """Walk a folder's listing, or a file's bytes FROM:TO, both included."""
+        node = self._open(cid)
+        if found := _ENTITY_BYTES.fullmatch(span):
+            ends = (int(one.replace("*", "-1")) for one in found.groups())
+            first, last = (n if n >= 0 else max(0, node.size + n) for n in ends)
+            if node.is_folder:
+                return scan(self.blocks, cid)
+            if first <= min(last, node.size):
+                return read(self.blocks, cid, first, last + 1)
+        reason = f"entity-bytes is FROM:TO or FROM:*, within {node.size:,} bytes"
+        raise LocalProtocolError(reason)
+
+    def _file(self, cid: Cid, name: str) -> Streamed:
+        async def body(start: int, end: int) -> AsyncGenerator[bytes, None]:
+            async for one in self._fetching(read(self.blocks, cid, start, end)):
+                if isinstance(one, bytes):
+                    yield one
+
+        # The slash keeps a name from being read as a URL that states its own type.
+        kind, packed = mimetypes.guess_type("/" + self.options.get("filename", name))
+        headers = self._headers(None if packed else kind, str(cid))
+        return Streamed(body, self._open(cid).size, headers)
+
+    async def _folder(self, cid: Cid) -> Response | Streamed:
+        """Return the folder's ``index.html``, or else a listing."""
+        steps = self._fetching(scan(self.blocks, cid))
+        names = sorted([one.name async for one in steps if isinstance(one, Link)])
+        here = quote(self.request.path.rstrip("/"))
+        if b"index.html" in names:
+            steps_to = self._fetching(resolve(self.blocks, cid, ["index.html"]))
+            index = [one async for one in steps_to][-1]
+            if not self.request.path.endswith("/"):  # relative links need the slash
+                query = "".join(self.request.target.partition("?")[1:])
+                return Response(301, headers=(("Location", f"{here}/{query}"),))
+            if not self._open(index).is_folder:
+                return self._file(index, "index.html")
+        rows = (
+            f'<li><a href="{here}/{quote(name, safe="")}">'
+            f"{html.escape(name.decode(errors='replace'))}</a>\n"
+            for name in names
+        )
+        page = f"<!doctype html><title>{cid}</title>\n<ul>\n{''.join(rows)}</ul>\n"
+        headers = self._headers("text/html; charset=utf-8", f"{cid}.html")
+        return Response(200, page.encode(), headers)
+
+    async def _fetching(self, steps: Iterable[T]) -> AsyncGenerator[T, None]:
+        """Yield the steps of a DAG traversal, fetching each missing block first."""
+        ipfs = self.node.protocol
+        for step in steps:
+            if isinstance(step, Cid) and step not in self.blocks:
+                if not (self.may_fetch and ipfs.host.peers):
+                    reason = f"this node does not have block {step}"
+                    raise NotFound(reason)
+                await self.node.network.run(ipfs.block(str(step)), inf)
+            await asyncio.sleep(0)  # a long traversal must not block the event loop
+            yield step
+
+    def _open(self, cid: Cid) -> DagNode:
+        node = self.blocks.node(cid)
+        Extent(node.size).require_bounded(cid, self.blocks.max_bytes)
+        return node
+
+    def _option(self, name: str, default: str, *others: str) -> str:
+        value = self.options.get(name, default)
+        if value != default and value not in others:
+            known = " or ".join(filter(None, (default, *others)))
+            reason = f"{name}={value} is not served here: ask for {known}"
+            raise LocalProtocolError(reason)
+        return value
+
+    def _headers(self, kind: str | None, tag: str, saved_as: str = "") -> Headers:
+        headers = {
+            "Content-Type": kind,
+            "Etag": f'"{tag}"',
+            "Cache-Control": "public, max-age=29030400, immutable",
+            "Vary": "Accept",
+            "X-Ipfs-Path": quote(self.request.path),
+        }
+        if saved_as:
+            name = quote(self.options.get("filename", saved_as))
+            headers["Content-Disposition"] = f'attachment; filename="{name}"'
+            headers["X-Content-Type-Options"] = "nosniff"
+        return tuple((name, value) for name, value in headers.items() if value)
+
+
+def _accepted(accept: str) -> dict[str, str]:
+    """Translate an Accept header into the equivalent query parameters.
+
+    >>> _accepted("text/html, application/vnd.ipld.car; dups=y")
+    {'format': 'car', 'car-dups': 'y'}
+    """
+    for offer in accept.lower().replace(" ", "").split(","):
+        kind, *parameters = offer.split(";")
+        if kind in (f"{IPLD}raw", f"{IPLD}car"):
+            pairs = (one.partition("=") for one in parameters)
+            said = {f"car-{name}": value for name, _, value in pairs}
+            return {"format": kind.removeprefix(IPLD), **said}
+    return {}

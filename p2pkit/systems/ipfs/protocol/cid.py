@@ -1,0 +1,151 @@
+"""CIDs: a block is identified by its hash, in a self-describing format.
+
+What it shows: the CID is enough to verify the bytes, wherever they came from. It holds
+a version, codec (the block's format), hash function, length and digest. Version 0 has
+only the last three, and implies dag-pb and SHA-256.
+
+Source: the CID, multihash and multibase specifications of multiformats.
+Read next: ``chunkers.py``.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from base64 import b32decode, b32encode
+from collections.abc import Callable
+from contextlib import suppress
+from string import ascii_lowercase, digits
+from typing import Self
+
+import msgspec
+
+from p2pkit.core.errors import (
+    LocalProtocolError,
+    ProtocolError,
+    RemoteProtocolError,
+    brief,
+)
+from p2pkit.systems.ipfs.protocol.libp2p.encoding import (
+    from_digits,
+    prefixed,
+    read_varint,
+    to_base58,
+    varint,
+)
+
+RAW, DAG_PB = 0x55, 0x70
+IDENTITY, SHA2_256 = 0x00, 0x12
+MAX_DIGEST_BYTES = 128
+MAX_BLOCK_BYTES = 2 << 20  # Bitswap's limit
+
+HASHES: dict[int, Callable[[bytes], bytes]] = {
+    IDENTITY: lambda data: data,  # a tiny block is inlined in its CID
+    SHA2_256: lambda data: hashlib.sha256(data).digest(),
+    0x13: lambda data: hashlib.sha512(data).digest(),
+    0x14: lambda data: hashlib.sha3_512(data).digest(),
+    0x16: lambda data: hashlib.sha3_256(data).digest(),
+    0xB220: lambda data: hashlib.blake2b(data, digest_size=32).digest(),
+}
+"""Only full digests are accepted: a truncated one can be forged, even into a cycle."""
+
+OF_EMPTY = {code: function(b"") for code, function in HASHES.items()}
+
+BASES: dict[str, Callable[[str], bytes]] = {
+    "b": lambda text: b32decode(text + "=" * (-len(text) % 8), casefold=True),
+    "f": bytes.fromhex,
+    "k": lambda text: from_digits(text.lower(), digits + ascii_lowercase),
+    "z": from_digits,
+}
+
+
+class ContentError(ProtocolError):
+    """A block, DAG or CAR is damaged or incomplete, or exceeds a limit."""
+
+
+class Cid(msgspec.Struct, frozen=True, gc=False):
+    r"""A content identifier (CID): a block's hash, codec and version.
+
+    >>> print(Cid.of(b"hello world\n"))
+    bafkreifjjcie6lypi6ny7amxnfftagclbuxndqonfipmb64f2km2devei4
+    """
+
+    version: int
+    codec: int
+    hash: int
+    digest: bytes
+
+    @classmethod
+    def of(cls, block: bytes, codec: int = RAW, version: int = 1) -> Self:
+        """Return the CID of a block, using SHA-256."""
+        return cls(version, codec, SHA2_256, hashlib.sha256(block).digest())
+
+    def names(self, block: bytes) -> bool:
+        """Return whether these bytes match this CID."""
+        return self.hasher()(block) == self.digest
+
+    def hasher(self) -> Callable[[bytes], bytes]:
+        """Return its hash function, or raise `ContentError`."""
+        if self.hash not in HASHES:
+            reason = f"{self} cannot be verified: hash {self.hash:#x} is not supported"
+            raise ContentError(reason)
+        return HASHES[self.hash]
+
+    @property
+    def is_inline(self) -> bool:
+        """Whether the CID alone gives the block; kubo never sends the empty one."""
+        return self.hash == IDENTITY or self.digest == OF_EMPTY.get(self.hash)
+
+    @property
+    def multihash(self) -> bytes:
+        """The multihash, which a block's CIDs share across versions and codecs."""
+        return varint(self.hash) + prefixed(self.digest)
+
+    def __bytes__(self) -> bytes:
+        head = varint(self.version) + varint(self.codec) if self.version else b""
+        return head + self.multihash
+
+    def __str__(self) -> str:
+        if self.version == 0:
+            return to_base58(bytes(self))
+        return "b" + b32encode(bytes(self)).decode().rstrip("=").lower()
+
+    def __repr__(self) -> str:
+        return f"<Cid {self}>"
+
+    @classmethod
+    def read(cls, data: bytes) -> tuple[Self, int]:
+        """Return the CID that `data` starts with, and where it ends."""
+        version, codec, at = 0, DAG_PB, 0
+        if not data.startswith(b"\x12\x20"):
+            version, (codec, at) = 1, read_varint(data, 1)
+        function, at = read_varint(data, at)
+        length, at = read_varint(data, at)
+        cid = cls(version, codec, function, data[at : at + length])
+        if length > MAX_DIGEST_BYTES or bytes(cid) != data[: at + length]:
+            raise RemoteProtocolError("not a CID")
+        return cid, at + length
+
+    @classmethod
+    def decode(cls, data: bytes) -> Self:
+        """Decode a CID that fills all of `data`."""
+        cid, end = cls.read(data)
+        if end != len(data):
+            raise RemoteProtocolError("not a CID")
+        return cid
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Parse a CID in text form; its first letter names the base."""
+        based = f"z{text}" if text.startswith("Qm") else text
+        with suppress(LookupError, ValueError, RemoteProtocolError):
+            if len(text) < 4 * MAX_DIGEST_BYTES:
+                return cls.decode(BASES[based[0].lower()](based[1:]))
+        reason = f"{brief(text)} is not a CID: copy all of it, from Qm or baf on"
+        raise LocalProtocolError(reason)
+
+
+def parse_path(path: Cid | str) -> tuple[Cid, list[str]]:
+    """Split ``CID/folder/file``, which may follow ``/ipfs/`` or ``ipfs://``."""
+    text = str(path).lstrip().removeprefix("ipfs://").removeprefix("/ipfs/")
+    root, *names = text.split("/")
+    return Cid.parse(root.rstrip()), [name for name in names if name]

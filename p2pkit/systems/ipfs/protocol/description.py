@@ -1,0 +1,83 @@
+"""IPFS: actions, scene and tables, see `core.description`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from p2pkit.core import (
+    brief,
+)
+from p2pkit.core.description import (
+    Actor,
+    Description,
+    PanelTable,
+    Peer,
+    Scene,
+    Script,
+    Stage,
+    expect,
+)
+from p2pkit.systems.ipfs.protocol.node import Ipfs
+
+FILES = 6
+"""Files in each folder of the workload; each is one block."""
+
+
+def add(node: Actor, text: str = "hello") -> Script:
+    """Store a file at this node under its CID."""
+    cid = node.stage.memory["cid"] = yield node.add(text.encode())
+    return f"{node} added {text!r} as {cid}."
+
+
+def get(node: Actor, cid: str = "") -> Script:
+    """Fetch content by its CID; the one added last if none is given."""
+    cid = cid or node.stage.memory.get("cid", "")
+    expect(cid, "nothing was added from here yet: add a file, or enter a CID")
+    return f"{node} fetched {cid}: {brief((yield node.get(cid)))}"
+
+
+def _add_then_get(stage: Stage) -> Script:
+    owner, word = stage.pick(), stage.word()
+    folder = {f"{i}.txt": f"{word} {i}".encode() * 100 for i in range(FILES)}
+    cid = yield owner.add(folder)
+    reader = stage.pick(one for one in stage.alive if one.index != owner.index)
+    expect((yield reader.get(cid)) == folder, f"{reader} received other content")
+    return f"{owner} added a folder and {reader} fetched it by its CID {cid[:12]}…"
+
+
+def _tables(node: Ipfs) -> Iterator[PanelTable]:
+    yield PanelTable(
+        "Block store", ("blocks", "bytes"), [(len(node.blocks), node.blocks.size_bytes)]
+    )
+    peers = {name: Peer(one.listens_at) for name, one in node.host.peers.items()}
+    wants = (
+        (str(cid), [peers[one] for one in search.holders if one in peers])
+        for cid, search in node.wants.searches.items()
+    )
+    yield PanelTable("Want list", ("CID", "peers that have it"), wants)
+    rows = (
+        (peers[name], len(one.due) + len(one.unmet))
+        for name, one in node.ledgers.items()
+        if name in peers
+    )
+    yield PanelTable("Bitswap ledgers", ("peer", "blocks it wants"), rows)
+
+
+DESCRIPTIONS = {
+    Ipfs: Description(
+        title="IPFS",
+        summary="Content addressing: a node asks its peers for a CID with Bitswap and "
+        "verifies every block against its hash. The connections are encrypted.",
+        hints=(
+            "Add a file at one node and get it at another.",
+            "Kill the node that added it and get it at a third: the copy serves it.",
+        ),
+        actions=(add, get),
+        scene=Scene(_add_then_get, latency_s=0.1, nodes=8),
+        tables=_tables,
+        colors=("Noise",),
+        service="p2pkit.systems.ipfs.cli:prepare",
+        wire="p2pkit.systems.ipfs.wire:WIRE",
+        layers="scapy.packet:Raw",
+    )
+}

@@ -1,0 +1,115 @@
+"""The exporter: resolves paths, lists folders and reads byte ranges from a DAG.
+
+What it shows: reading part of the content needs only the blocks on the path to it, and
+these are its Merkle proof. Each traversal yields a CID before it reads the block, so a
+node can fetch it if it is missing, and a gateway can send it along.
+
+Source: the UnixFS specification.
+Read next: ``hamt.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Iterator, Sequence
+from itertools import count
+
+from p2pkit.systems.ipfs.protocol.cid import Cid, ContentError, parse_path
+from p2pkit.systems.ipfs.protocol.dag import Blocks, Extent, NotFound, measure
+from p2pkit.systems.ipfs.protocol.hamt import label_bytes, slot
+from p2pkit.systems.ipfs.protocol.importer import Tree
+from p2pkit.systems.ipfs.protocol.unixfs import Kind, Link, decode_name, encode_name
+
+
+def extract(path: Cid | str, blocks: Blocks) -> Tree:
+    """Return the file, folder or symlink target at a CID or ``CID/path``."""
+
+    def unfold(cid: Cid) -> Tree:
+        if blocks.node(cid).is_folder:
+            return {name: unfold(one) for name, one in entries(blocks, cid).items()}
+        return b"".join(one for one in read(blocks, cid) if isinstance(one, bytes))
+
+    *_, target = resolve(blocks, *parse_path(path))
+    measure(blocks, target)
+    return unfold(target)
+
+
+def read(
+    blocks: Blocks, root: Cid, start: int = 0, end: int | None = None
+) -> Iterator[Cid | bytes]:
+    """Yield a file's bytes in ``[start, end)``, and the CIDs of the blocks used."""
+    yield root
+    size, links = blocks.node(root).size, 0
+    end = size if end is None else end
+    todo = [(root, 0, size, 0)]
+    while todo:
+        cid, at, size, depth = todo.pop()
+        if depth:
+            yield cid
+        node = blocks.node(cid)
+        links += len(node.links)
+        Extent(0, links, depth).require_bounded(root)
+        if node.is_folder or node.size != size:
+            reason = (
+                f"{root} is refused: {cid} is not the {size:,} bytes that it claims"
+            )
+            raise ContentError(reason)
+        yield node.data[max(0, start - at) : max(0, end - at)]
+        at += size
+        for link, part in zip(node.links[::-1], node.sizes[::-1], strict=True):
+            at -= part
+            if (at < end and at + part > start) or (not part and start <= at <= end):
+                todo.append((link.cid, at, part, depth + 1))
+
+
+def scan(blocks: Blocks, root: Cid) -> Iterator[Cid | Link]:
+    """Yield the entries of a folder, and the CIDs of the blocks that list them."""
+    todo, links = [root], 0
+    while todo:
+        yield (cid := todo.pop())
+        node = blocks.node(cid)
+        links += len(node.links)
+        Extent(links=links).require_bounded(root)
+        if node.kind is Kind.SHARD:
+            skip = label_bytes(node.fanout)
+            inside = [link._replace(name=link.name[skip:]) for link in node.links]
+            yield from (link for link in inside if link.name)
+            todo += [link.cid for link in reversed(inside) if not link.name]
+        elif node.kind is Kind.FOLDER and cid == root:
+            yield from node.links
+        else:
+            reason = f"{root} is refused: {cid} is no part of a folder"
+            raise ContentError(reason)
+
+
+def entries(blocks: Blocks, folder: Cid) -> dict[str, Cid]:
+    """Return a folder's entries by name, rejecting unsafe or duplicate names."""
+    links = [one for one in scan(blocks, folder) if isinstance(one, Link)]
+    found = {decode_name(link.name): link.cid for link in links}
+    if len(found) < len(links):
+        reason = f"{folder} is refused: two of its entries have the same name"
+        raise ContentError(reason)
+    return found
+
+
+def resolve(blocks: Blocks, cid: Cid, names: Sequence[str]) -> Iterator[Cid]:
+    """Yield the CIDs along a path, ending with its target."""
+    for name in names:
+        cid = yield from _look_up(blocks, cid, name)
+    yield cid
+
+
+def _look_up(blocks: Blocks, folder: Cid, name: str) -> Generator[Cid, None, Cid]:
+    cid, wanted = folder, encode_name(name)
+    for level in count():
+        yield cid
+        node = blocks.node(cid)
+        # If names are duplicated, the first entry wins.
+        links = {link.name: link.cid for link in node.links[::-1] if node.is_folder}
+        label = slot(wanted, level, node.fanout) if node.kind is Kind.SHARD else b""
+        if label + wanted in links:
+            return links[label + wanted]
+        if not label or label not in links:
+            break
+        cid = links[label]
+    reason = f"there is no {name!r} in {folder}"
+    raise NotFound(reason)

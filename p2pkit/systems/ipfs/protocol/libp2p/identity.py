@@ -1,0 +1,144 @@
+"""Peer ids and multiaddresses: a peer is named by its public key.
+
+What it shows: no authority assigns these names, and a peer proves its own by a
+signature.
+Source: libp2p specifications, "Peer Ids and Keys" and "Addressing".
+Read next: ``multistream.py``.
+"""
+
+from __future__ import annotations
+
+import re
+from base64 import b32decode
+from contextlib import suppress
+from hashlib import sha256
+from ipaddress import ip_address
+from string import ascii_lowercase, digits
+from typing import NamedTuple, Self
+
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import load_der_public_key
+
+from p2pkit.core import Address, LocalProtocolError, RemoteProtocolError, parse_address
+from p2pkit.core.errors import brief
+from p2pkit.systems.ipfs.protocol.libp2p.encoding import (
+    Fields,
+    from_digits,
+    prefixed,
+    protobuf,
+    to_base58,
+)
+
+ED25519, SECP256K1 = 1, 2  # the other two key types, RSA and ECDSA, are in DER
+MAX_INLINE_BYTES = 42  # keys up to this length are inlined in the peer id
+KEY_CID = b"\x01\x72"  # version 1, codec libp2p-key
+IP4, IP6, TCP = b"\x04", b"\x29", b"\x06"
+
+_TEXT = re.compile(r"/ip[46]/([^/]+)/tcp/(\d+)(?:/(?:p2p|ipfs)/(\w+))?/?")
+
+
+class Identity:
+    """The local node's Ed25519 key pair, derived from a 32-byte secret."""
+
+    def __init__(self, secret: bytes) -> None:
+        key = ed25519.Ed25519PrivateKey.from_private_bytes(secret)
+        self.sign = key.sign
+        self.public = protobuf((1, ED25519), (2, key.public_key().public_bytes_raw()))
+        self.peer_id = peer_id(self.public)
+
+
+def peer_id(public: bytes) -> str:
+    """Return the multihash of a public key, in base 58."""
+    if len(public) <= MAX_INLINE_BYTES:
+        return to_base58(b"\x00" + prefixed(public))
+    return to_base58(b"\x12" + prefixed(sha256(public).digest()))
+
+
+def read_peer_id(text: str) -> str:
+    """Convert a peer id, in base 58 or as the CID of a libp2p key, to base 58."""
+    if not text or text.startswith(("Qm", "1")):
+        return text
+    base, rest, data = text[0].lower(), text[1:], b""
+    with suppress(ValueError):  # rejected below
+        if base == "b":
+            data = b32decode(rest + "=" * (-len(rest) % 8), casefold=True)
+        elif base == "k":
+            data = from_digits(rest[:200].lower(), digits + ascii_lowercase)
+        elif base == "z":
+            data = from_digits(rest[:200])
+    if not data.startswith(KEY_CID):
+        reason = (
+            f"{brief(text)} is not a peer id: one begins with 12D3, Qm, bafz or k51"
+        )
+        raise LocalProtocolError(reason)
+    return to_base58(data.removeprefix(KEY_CID))
+
+
+def verify(public: bytes, signature: bytes, data: bytes) -> None:
+    """Raise `RemoteProtocolError` unless the signature of `data` is valid."""
+    try:
+        match _load(Fields(public)):
+            case ed25519.Ed25519PublicKey() as key:
+                key.verify(signature, data)
+            case ec.EllipticCurvePublicKey() as key:
+                key.verify(signature, data, ec.ECDSA(SHA256()))
+            case rsa.RSAPublicKey() as key:
+                key.verify(signature, data, padding.PKCS1v15(), SHA256())
+            case _:
+                raise RemoteProtocolError("unknown kind of key")
+    except (InvalidSignature, UnsupportedAlgorithm, ValueError) as error:
+        raise RemoteProtocolError("false signature") from error
+
+
+def _load(key: Fields) -> object:
+    kind, data = key.number(1), key.blob(2)
+    if kind == ED25519:
+        return ed25519.Ed25519PublicKey.from_public_bytes(data)
+    if kind == SECP256K1:
+        return ec.EllipticCurvePublicKey.from_encoded_point(ec.SECP256K1(), data)
+    return load_der_public_key(data)
+
+
+class Multiaddress(NamedTuple):
+    """A peer's listen address and expected peer id; an empty id matches any peer.
+
+    >>> print(Multiaddress.parse("[::1]:4001"))
+    /ip6/::1/tcp/4001
+    """
+
+    address: Address
+    peer_id: str = ""
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Parse ``/ip4/HOST/tcp/PORT/p2p/ID`` or ``HOST:PORT``."""
+        if "/" not in text:
+            return cls(parse_address(text.strip()))
+        if not (found := _TEXT.fullmatch(text.strip())):
+            reason = (
+                f"{brief(text)} cannot be dialed: give the peer's plain TCP address, "
+                "such as /ip4/127.0.0.1/tcp/4001/p2p/12D3Koo..."
+            )
+            raise LocalProtocolError(reason)
+        host = f"[{found[1]}]" if ":" in found[1] else found[1]
+        return cls(parse_address(f"{host}:{found[2]}"), read_peer_id(found[3] or ""))
+
+    def __str__(self) -> str:
+        host, port = self.address
+        who = self.peer_id and f"/p2p/{self.peer_id}"
+        return f"/ip{ip_address(host).version}/{host}/tcp/{port}{who}"
+
+
+def pack_address(address: Address) -> bytes:
+    """Return a multiaddress in its binary form."""
+    host = ip_address(address[0])
+    kind = IP4 if host.version == 4 else IP6
+    return kind + host.packed + TCP + address[1].to_bytes(2)
+
+
+def tcp_port(packed: bytes) -> int:
+    """Return the port of a binary multiaddress; 0 unless it is plain TCP."""
+    is_ip = (packed[:1], len(packed)) in ((IP4, 8), (IP6, 20))
+    return int.from_bytes(packed[-2:]) if is_ip and packed[-3:-2] == TCP else 0

@@ -1,0 +1,159 @@
+"""The wantlist: ask all neighbors whether they have a block, then fetch it from one.
+
+What it shows: want-have is cheap and goes to all neighbors; want-block goes to the
+least loaded holder. So each block arrives once, and fast peers get the most requests.
+
+Source: de la Rocha, Dias and Psaras, "Accelerating Content Routing with Bitswap", 2021.
+Read next: ``ledger.py``.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect
+from collections import Counter, defaultdict, deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from p2pkit.core import Context
+from p2pkit.core.events import Recent
+from p2pkit.systems.ipfs.protocol.bitswap import (
+    Bitswap,
+    BlockReceived,
+    BlockRefused,
+    IpfsConfig,
+    Want,
+)
+from p2pkit.systems.ipfs.protocol.cid import Cid
+from p2pkit.systems.ipfs.protocol.libp2p.host import Host
+
+OnBlock = Callable[[Cid, bytes], None]
+
+
+@dataclass
+class Search:
+    """The request state of one wanted block."""
+
+    since_s: float  # when we last asked for it
+    calls: list[OnBlock] = field(default_factory=list)
+    holders: dict[str, None] = field(default_factory=dict)  # peers that sent HAVE
+    asked: str = ""  # the holder that was sent the want-block
+    slow: set[str] = field(default_factory=set)  # timed out, but may still send it
+    spoiled: set[str] = field(default_factory=set)  # sent forged data instead
+
+
+class Wants:
+    """The Bitswap client; its messages are queued and sent by `flush`."""
+
+    def __init__(self, ctx: Context, config: IpfsConfig, host: Host) -> None:
+        self.ctx, self.config, self.host = ctx, config, host
+        self.searches: dict[Cid, Search] = {}
+        self.forgers: set[str] = set()
+        # Late duplicates are not forged
+        self._ended = Recent[Cid, None](config.max_wants)
+        # Recent block arrival times, by peer
+        self._gave_s: dict[str, deque[float]] = {}
+        self._outbox: defaultdict[str, dict[Cid, Want]] = defaultdict(dict)
+
+    def add(self, cid: Cid, call: OnBlock) -> None:
+        if cid not in self.searches:
+            self.searches[cid] = Search(self.ctx.now())
+            self._tell_all(Want(cid, only_have=True))
+        self.searches[cid].calls.append(call)
+
+    def remove(self, cid: Cid, call: OnBlock) -> None:
+        if search := self.searches.get(cid):
+            search.calls.remove(call)
+            if not search.calls:
+                self._end(cid)
+
+    def on_up(self, peer: str) -> None:
+        self._gave_s[peer] = deque(maxlen=self.config.pipeline)
+        self._outbox[peer] = {cid: Want(cid, only_have=True) for cid in self.searches}
+        self.flush()
+
+    def on_down(self, peer: str) -> None:
+        self._gave_s.pop(peer, None)
+        self._outbox.pop(peer, None)
+        self.forgers.discard(peer)
+        for cid in self.searches:
+            self.on_presence(peer, cid, False)
+        self.flush()
+
+    def on_presence(self, peer: str, cid: Cid, has: bool) -> None:
+        if (search := self.searches.get(cid)) is None:
+            return
+        search.slow.discard(peer)
+        if has and peer not in search.spoiled:
+            search.holders[peer] = None
+        else:
+            search.holders.pop(peer, None)
+            if search.asked == peer:
+                search.asked = ""
+
+    def on_block(self, peer: str, cid: Cid, block: bytes) -> None:
+        """Handle a received block, whose `cid` was computed locally."""
+        sender = self.host.peers[peer].listens_at
+        if cid in self.searches:
+            self._gave_s[peer].append(self.ctx.now())
+            self.ctx.emit(BlockReceived(str(cid).encode(), sender, 0, len(block)))
+            self.deliver(cid, block)
+        elif cid not in self._ended:
+            self.forgers.add(peer)
+            self.ctx.emit(BlockRefused(sender))
+
+    def deliver(self, cid: Cid, block: bytes) -> None:
+        for call in self._end(cid).calls:
+            call(cid, block)
+
+    def retry(self) -> None:
+        """Withdraw overdue requests, and broadcast want-have for them again."""
+        sending = self.host.sending()
+        for cid, search in self.searches.items():
+            if not self._is_overdue(search, search.asked in sending):
+                continue
+            if peer := search.asked:
+                self.on_presence(peer, cid, False)
+                (search.spoiled if peer in self.forgers else search.slow).add(peer)
+            if search.slow or not search.holders:
+                search.since_s = self.ctx.now()
+                self._tell_all(Want(cid, only_have=True))
+        self.flush()
+
+    def flush(self) -> None:
+        """Assign each block to its least loaded holder; send one message per peer."""
+        room = Counter({peer: self._pipeline(peer) for peer in self._gave_s})
+        room.subtract(
+            p for one in self.searches.values() for p in (one.asked, *one.slow)
+        )
+        # Blocks that a slow peer may still send are reassigned last.
+        for cid, search in sorted(self.searches.items(), key=lambda x: len(x[1].slow)):
+            if search.holders and not search.asked:
+                peer = min(search.holders, key=lambda p: (p in self.forgers, -room[p]))
+                if room[peer] > 0:
+                    room[peer] -= 1
+                    search.asked, search.since_s = peer, self.ctx.now()
+                    self._outbox[peer][cid] = Want(cid)
+        for peer, wants in self._outbox.items():
+            if wants:
+                self.host.peers[peer].send(Bitswap([*wants.values()]).encode())
+        self._outbox.clear()
+
+    def _pipeline(self, peer: str) -> int:
+        """Return a peer's request limit: twice its blocks in the last second, or 2."""
+        times_s = self._gave_s[peer]
+        lately = len(times_s) - bisect(times_s, self.ctx.now() - 1)
+        return min(2 * max(1, lately), self.config.pipeline)
+
+    def _is_overdue(self, search: Search, is_coming: bool) -> bool:
+        limit_s = self.config.stall_s / 4 if is_coming else self.config.retry_s
+        last_s: float = max([search.since_s, *self._gave_s.get(search.asked, ())])
+        return self.ctx.now() - last_s >= limit_s
+
+    def _end(self, cid: Cid) -> Search:
+        self._ended.put(cid, None)
+        self._tell_all(Want(cid, cancel=True))
+        return self.searches.pop(cid)
+
+    def _tell_all(self, want: Want) -> None:
+        for peer in self.host.peers:
+            self._outbox[peer][want.cid] = want

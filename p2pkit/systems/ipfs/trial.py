@@ -1,0 +1,48 @@
+"""The trial of IPFS and its seeded bugs, for `p2pkit.harness.zoo`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from p2pkit.cluster.nemesis import Chaos
+from p2pkit.harness.safeguards import (
+    TakeOut,
+    disable,
+    random_value,
+)
+from p2pkit.harness.trial import Trial
+from p2pkit.observe.verdict import Verdict
+from p2pkit.systems.ipfs.protocol import Ipfs
+
+
+def _serves(run: Any) -> Verdict:
+    """Whether each node gets all content that any node has added."""
+    if not any(one.outcome == "ok" for one in run.history):
+        run[0].add({"a": b"last"})  # otherwise there is nothing to check
+    adds = [one for one in run.history if one.verb == "add" and one.outcome == "ok"]
+    pairs = [(node, add) for node in range(len(run)) for add in adds]
+    asked = [(node, "get", (add.result,)) for node, add in pairs]
+    got = zip(run.call_many(asked, return_errors=True), pairs, strict=True)
+    wrong = [one for one, (_, add) in got if one != add.args[0]]
+    detail = f"One got: {wrong[0]}" if wrong else ""
+    return Verdict("what was added is got", len(pairs) - len(wrong), len(pairs), detail)
+
+
+WHOLE = {
+    "ipfs": Trial(
+        Ipfs,
+        {"add": lambda rng: ({"a": random_value(rng), "b": {"c": random_value(rng)}},)},
+        [_serves],
+        rate_hz=0.5,
+        lasts_s=10.0,
+        chaos=Chaos(kill=2, cut=2, lasts_s=9.0),
+    ),
+}
+
+BUGS: dict[str, dict[str, TakeOut]] = {
+    "ipfs": {
+        "dials again": disable("_redial"),
+        "keeps its blocks": disable("restore"),
+        "hears who has a block": disable("wants.on_presence"),
+    },
+}

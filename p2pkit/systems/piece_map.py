@@ -1,0 +1,21 @@
+"""A bit set of pieces as a row of shaded characters, for tables and the live view."""
+
+
+def row(pieces: int, count: int, width: int = 100) -> str:
+    """Return pieces as letters to look at, each for a stretch of them.
+
+    The fuller, the darker: none, up to a third, up to two, more, all.
+
+    Examples
+    --------
+    >>> row(0b001111, count=6, width=3)
+    '██·'
+    >>> row(0b0111_0011_0001_0000, count=16, width=4)
+    '·░▒▓'
+    """
+    wide, found = -(-count // width), ""
+    for at in range(0, count, wide):
+        size = min(wide, count - at)
+        there = (pieces >> at & ((1 << size) - 1)).bit_count()
+        found += "·░▒▓█"[-(-3 * there // size) + (there == size)]
+    return found

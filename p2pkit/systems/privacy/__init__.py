@@ -1,0 +1,1 @@
+"""Privacy: hiding the source of a message with Dandelion and onion routing."""

@@ -1,0 +1,54 @@
+"""Attacks on privacy. Spies follow the protocol, so they cost only their nodes."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from p2pkit.classroom.matrix.model import Attack, Outcome
+from p2pkit.systems.privacy import experiments
+from p2pkit.systems.privacy.protocol import Dandelion, Diffusion, Onion
+
+SPIES = 0.2
+
+
+def first_spy(seed: int, attacked: bool, protocol: Any) -> Outcome:
+    """Measure the precision with which spies name the source of a rumor."""
+    spies = SPIES * attacked
+    accuracy = experiments.first_spy(seed, protocol, spies)
+    cost = experiments.broadcast_cost(seed, protocol, rumors=2)
+    return Outcome(accuracy.precision, 100 * spies, cost.latency_s)
+
+
+def lookups(seed: int, attacked: bool, onion: bool) -> Outcome:
+    """Measure the share of lookups whose key and originator the spies learn."""
+    seen = experiments.lookups(seed, SPIES * attacked, onion)
+    return Outcome(seen.exposed, 100 * SPIES * attacked, seen.latency_s)
+
+
+def correlation(seed: int, attacked: bool, guards: bool) -> Outcome:
+    """Measure the share of users with spies at both ends of one of 40 circuits."""
+    seen = experiments.circuits(seed, SPIES * attacked, guards)
+    return Outcome(seen.exposed[-1], 100 * SPIES * attacked, 0.0)
+
+
+def census(seed: int, attacked: bool) -> Outcome:
+    """Measure the share of a swarm that one observer lists; without one, none is."""
+    return Outcome(experiments.swarm_census(seed) if attacked else 0.0, attacked, 0.0)
+
+
+UNITS = "% of nodes", "s"
+
+ATTACKS = [
+    Attack("privacy", "first spy", "precision in naming a rumor's source", first_spy,
+           {"protocol": Diffusion},
+           {"Dandelion": {"protocol": Dandelion}, "onion routing": {"protocol": Onion}},
+           ["Dandelion"], units=UNITS),
+    Attack("privacy", "lookup snooping", "share of lookups exposed", lookups,
+           {"onion": False}, {"onion routing": {"onion": True}}, ["onion routing"],
+           units=UNITS),
+    Attack("privacy", "circuit correlation", "share of users exposed", correlation,
+           {"guards": False}, {"entry guards": {"guards": True}}, ["entry guards"],
+           units=("% of nodes", "")),
+    Attack("privacy", "swarm census", "share of a swarm that is listed", census,
+           units=("lookup", "")),
+]  # fmt: skip

@@ -1,0 +1,98 @@
+"""The relay directory: the public key of every relay, fetched in advance.
+
+Asking a relay for its key just before using it would tell that relay who the sender is.
+Simplified: keys are taken on trust, whereas Tor's directory is signed by authorities.
+Read first: ``onion.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Annotated
+
+from msgspec import Meta
+
+from p2pkit.core import (
+    Address,
+    Context,
+    LocalProtocolError,
+    Message,
+    Operation,
+    RemoteProtocolError,
+    Timer,
+    brief,
+)
+from p2pkit.systems.privacy.protocol.layers import KEY_BYTES
+
+RESEND_S = 1.0
+"""Seconds between two requests for the keys that are still missing."""
+
+MAX_WAIT_S = 3.0
+"""Maximum seconds that `Directory.fetch` waits for relays that do not respond."""
+
+PublicKey = Annotated[bytes, Meta(min_length=KEY_BYTES, max_length=KEY_BYTES)]
+
+
+class Key(Message, frozen=True, gc=False):
+    """The sender's public key, and whether it asks for the receiver's."""
+
+    public: PublicKey
+    wants_reply: bool
+
+
+class Directory:
+    """The relays that a node was given, and the keys of those that have responded."""
+
+    def __init__(self, ctx: Context, public: bytes) -> None:
+        self.ctx, self.public = ctx, public
+        self.keys: dict[Address, bytes] = {}
+        self._missing: dict[Address, None] = {}
+        self._fetching: Operation[None] = Operation("add_relays")
+        self._timer: Timer | None = None
+
+    def fetch(self, relays: Sequence[Address]) -> Operation[None]:
+        """Request the keys of `relays`, retrying until each has responded."""
+        if not all(isinstance(one, tuple) for one in relays):
+            reason = (
+                f"cannot add the relays {brief(relays)}: pass a list of (host, port) "
+                "tuples, such as cluster.addresses"
+            )
+            raise LocalProtocolError(reason)
+        for one in relays:
+            if one != self.ctx.me.address and one not in self.keys:
+                self._missing[one] = None
+        if self._fetching.done:
+            self._fetching = Operation("add_relays")
+        fetching = self._fetching
+        self.ctx.after(MAX_WAIT_S, lambda: fetching.finish(None))
+        self._ask()
+        return fetching
+
+    def on_key(self, sender: Address, message: Key) -> None:
+        """Reply to any node, but store the keys of configured relays only."""
+        if message.wants_reply:
+            self.ctx.send(sender, Key(self.public, wants_reply=False))
+        if sender in self._missing or sender in self.keys:
+            self.keys[sender] = message.public
+        if not message.wants_reply:
+            self._missing.pop(sender, None)
+            if not self._missing:
+                self._fetching.finish(None)
+
+    def address_of(self, public: bytes) -> Address:
+        """Return a listed relay's address, so an onion cannot name any other."""
+        for address, key in self.keys.items():
+            if key == public:
+                return address
+        reason = "next hop is not in the directory"
+        raise RemoteProtocolError(reason)
+
+    def _ask(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        for one in self._missing:
+            self.ctx.send(one, Key(self.public, wants_reply=True))
+        if self._missing:
+            self._timer = self.ctx.after(RESEND_S, self._ask)
+        else:
+            self._fetching.finish(None)

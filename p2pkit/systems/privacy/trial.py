@@ -1,0 +1,75 @@
+"""Trials of `Dandelion` and `Onion`: faults must not lose rumors or change guards."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from p2pkit.cluster.nemesis import Chaos
+from p2pkit.faults.link import Link, Uniform
+from p2pkit.harness.safeguards import (
+    TakeOut,
+    disable,
+)
+from p2pkit.harness.trial import Trial
+from p2pkit.observe.verdict import Verdict
+from p2pkit.systems.privacy.protocol import Dandelion, Onion
+
+LINK = Link(latency=Uniform(0.005, 0.05))
+
+
+def _survives_a_black_hole(run: Any) -> Verdict:
+    run.pause(0)
+    others = [run[i] for i in range(1, len(run))]
+    rumors = [one.publish(one.name.encode()) for one in others]
+    run.advance(30)
+    known = [one.knows(rumor) for one in others for rumor in rumors]
+    return Verdict("a silent stem peer stops no rumor", sum(known), len(known))
+
+
+def _keeps_its_guard(run: Any) -> Verdict:
+    run.advance(5)  # for restarted nodes to fetch the directory
+    entries = []
+    for _ in range(4):
+        entries.append(run[0].send(run[1].address, b"last")[0])
+        run.kill(0)
+        run.restart(0)
+        run.advance(1)
+    return Verdict("a node keeps its guard", entries.count(entries[0]), len(entries))
+
+
+DANDELION = Trial(
+    Dandelion,
+    {"publish": lambda rng: rng.randbytes(4)},
+    [_survives_a_black_hole],
+    nodes=6,
+    rate_hz=2.0,
+    chaos=Chaos(kill=2, cut=1, loss=1),
+    link=LINK,
+    delay_s=0.1,
+    embargo_s=1.0,
+)
+
+ONION = Trial(
+    Onion,
+    {"publish": lambda rng: rng.randbytes(4)},
+    [_keeps_its_guard],
+    nodes=6,
+    rate_hz=2.0,
+    chaos=Chaos(kill=2, cut=1, loss=1),
+    link=LINK,
+    delay_s=0.1,
+    receipt_s=1.0,
+)
+
+WHOLE = {
+    "dandelion": DANDELION,
+    "onion": ONION,
+}
+
+BUGS: dict[str, dict[str, TakeOut]] = {
+    "dandelion": {"sets an embargo": {"embargo_s": 3600.0}},
+    "onion": {
+        "has a guard": {"guards": False},
+        "remembers its guard": disable("restore"),
+    },
+}

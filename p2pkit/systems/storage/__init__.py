@@ -1,0 +1,1 @@
+"""Replicated storage: erasure coding (``protocol``), ``dynamo`` and ``crdt``."""

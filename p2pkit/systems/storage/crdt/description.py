@@ -1,0 +1,89 @@
+"""CRDTs: actions, scene and tables, see `core.description`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from msgspec import msgpack
+
+from p2pkit.core.description import (
+    WORDS,
+    Actor,
+    Description,
+    PanelTable,
+    Scene,
+    Script,
+    Stage,
+)
+from p2pkit.protocols.anti_entropy.store import Disk
+from p2pkit.protocols.recovery import Rewrite
+from p2pkit.protocols.scripts import (
+    agree,
+)
+from p2pkit.systems.storage.crdt.node import Crdt
+
+
+def increment(node: Actor, counter: str = "likes", by: int = 1) -> Script:
+    """Add to a counter; concurrent increments all count."""
+    name = counter.encode()
+    yield node.increment(name, by)
+    total = yield from agree(node.stage, counter, lambda one: one.count(name))
+    return f"{node} added {by} to {counter}; every replica counts {total}."
+
+
+def add(node: Actor, element: str = "milk", to: str = "cart") -> Script:
+    """Add an element to a set; an add wins over a concurrent remove."""
+    yield node.add(to.encode(), element.encode())
+    return f"{node} added {element!r}; {(yield from _elements(node, to))}."
+
+
+def remove(node: Actor, element: str = "milk", of: str = "cart") -> Script:
+    """Remove an element from a set."""
+    yield node.remove(of.encode(), element.encode())
+    return f"{node} removed {element!r}; {(yield from _elements(node, of))}."
+
+
+def _elements(node: Actor, name: str) -> Script:
+    held = yield from agree(node.stage, name, lambda one: one.elements(name.encode()))
+    elements = b", ".join(held).decode(errors="replace")
+    return f"{name} is {{{elements}}} at every replica"
+
+
+def _update(stage: Stage) -> Script:
+    node, element = stage.pick(), stage.rng.choice(WORDS[:4])
+    held = yield node.elements(b"cart")
+    change = remove if element.encode() in held else add
+    return (yield from change(node, element) if stage.number % 2 else increment(node))
+
+
+def _tables(node: Crdt) -> Iterator[PanelTable]:
+    kinds = node.inspect().items()
+    rows = ((name, kind, value) for kind, held in kinds for name, value in held.items())
+    yield PanelTable("Replica", ("name", "type", "value"), rows)
+
+
+def _recover(disks: Sequence[bytes]) -> Iterator[Rewrite]:
+    tables = (msgpack.decode(disk, type=Disk)[1] for disk in disks)
+    entries = tuple(dict.fromkeys(one for held in tables for one in held))
+    yield Rewrite("merge", (entries,), at_all=True)
+
+
+DESCRIPTIONS = {
+    Crdt: Description(
+        title="CRDTs",
+        summary="Conflict-free replicated data types: any node updates a counter or a "
+        "set locally, and gossip merges the replicas into the same state.",
+        hints=(
+            "Partition the network, increment on both sides, heal it: both count.",
+            "Add an element on one side of a partition and remove it on the other.",
+        ),
+        actions=(increment, add, remove),
+        scene=Scene(
+            _update, concurrency=1, nodes=12, options={"round_s": 0.4, "stagger": 1.0}
+        ),
+        tables=_tables,
+        colors=("Versions", "Want", "Digest", "Summary"),
+        service="p2pkit.systems.storage.cli:prepare",
+        recovery=_recover,
+    )
+}

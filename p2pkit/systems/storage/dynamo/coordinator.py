@@ -1,0 +1,105 @@
+"""The coordinator: the node that receives a client's get or put executes it.
+
+What it shows: a get merges the versions of R replicas and repairs stale ones (read
+repair). A write in progress may be seen by one get and missed by the next. If a get
+waits for its repair, that cannot happen, and the key is a linearizable register.
+
+Source: G. DeCandia et al., "Dynamo", SOSP 2007, sections 4.5 and 5; H. Attiya, A.
+Bar-Noy, D. Dolev, "Sharing Memory Robustly in Message-Passing Systems", JACM 1995.
+Read next: ``replica.py``.
+"""
+
+from __future__ import annotations
+
+from functools import partial, reduce
+
+from p2pkit.core import LocalProtocolError, RequestTimeout, brief
+from p2pkit.systems.storage.dynamo import messages as m
+from p2pkit.systems.storage.dynamo.quorum import Quorum
+from p2pkit.systems.storage.dynamo.replica import fresh_name
+from p2pkit.systems.storage.dynamo.versions import MERGES, Clock, Siblings
+from p2pkit.systems.storage.protocol.members import Members
+from p2pkit.systems.storage.protocol.tasks import Task
+
+
+class Coordinator:
+    """Executes gets and puts; it keeps no state between them."""
+
+    def __init__(self, members: Members, config: m.DynamoConfig) -> None:
+        self.members, self.config = members, config
+        self.quorum = partial(Quorum, members, config)
+
+    def get(self, key: bytes) -> Task[Siblings]:
+        """Read from R replicas and return their merged versions."""
+        read = yield from self.read(key, self.config.r)
+        found = self.merged(read)
+        if self.config.read_repair == "background":
+            read.ended.then(lambda _: self.repair(read))
+        elif self.config.read_repair == "blocking" and found.versions and m.fits(found):
+            current = sum(one.siblings == found for one in read.replies.values())
+            if current < self.config.w:
+                yield from self.write(key, found)
+        return found
+
+    def put(self, key: bytes, value: bytes | None, context: Clock | None) -> Task[None]:
+        """Write a version that supersedes those in `context` to W replicas."""
+        config, time_us = self.config, max(0, round(self.members.ctx.now() * 1e6))
+        has_clocks = config.merge == "siblings"
+        read = None
+        if config.read_first and (context is None or not has_clocks):
+            read = yield from self.read(key, config.r)
+            found = self.merged(read)
+            context = found.clock
+            time_us = max([time_us, *(one.time_us + 1 for one in found.versions)])
+        if has_clocks:
+            read = read or (yield from self.read(key, 1))
+            state = yield from self.stamp(read, value, context or (), time_us)
+        else:
+            state = Siblings().write(fresh_name(self.members.ctx), value, (), time_us)
+        yield from self.write(key, state)
+
+    def stamp(
+        self, read: Quorum, value: bytes | None, context: Clock, time_us: int
+    ) -> Task[Siblings]:
+        """Have the first replica that replied assign the dot, to keep clocks short."""
+        if not m.fits((value, context)):
+            reason = (
+                f"the clock of {brief(read.key)} has too many writers: use a new key"
+            )
+            raise LocalProtocolError(reason)
+        replica = min(read.replies, key=lambda one: one not in read.homes)
+        fields = read.key, value, context, time_us, fresh_name(self.members.ctx)
+        reply = yield self.members.ask(replica, lambda t: m.Stamp(t, *fields), m.State)
+        if not reply:
+            reason = (
+                f"the replica for {brief(read.key)} fell silent or is full: try again, "
+                "replace the key's siblings, or raise max_keys"
+            )
+            raise RequestTimeout(reason)
+        state: Siblings = reply.siblings
+        return state
+
+    def read(self, key: bytes, needed: int) -> Task[Quorum]:
+        quorum = self.quorum(key, lambda _, tid: m.Read(tid, key), m.State, needed)
+        yield quorum.reached
+        return quorum
+
+    def write(self, key: bytes, state: Siblings) -> Task[None]:
+        yield self.quorum(
+            key,
+            lambda home, tid: m.Write(tid, key, state, home),
+            m.Written,
+            self.config.w,
+        ).reached
+
+    def merged(self, read: Quorum) -> Siblings:
+        states = (reply.siblings for reply in read.replies.values())
+        return reduce(MERGES[self.config.merge], states, Siblings())
+
+    def repair(self, read: Quorum) -> None:
+        """Send the merge of all replies, even late ones, to stale home replicas."""
+        found = self.merged(read)
+        for peer, reply in read.replies.items():
+            if peer in read.homes and reply.siblings != found and m.fits(found):
+                write = partial(m.Write, key=read.key, siblings=found, home=peer)
+                self.members.ask(peer, write, m.Written)

@@ -1,0 +1,149 @@
+"""A Dynamo node: the coordinator for its clients, and a replica for its peers.
+
+What it shows: there is no leader. Any node accepts any request, and three
+mechanisms bring replicas up to date: read repair, hinted handoff and anti-entropy.
+Source: G. DeCandia et al., "Dynamo: Amazon's Highly Available Key-value Store",
+SOSP 2007. Simplified: deleted keys are remembered forever, and clocks are not pruned.
+Read next: ``versions.py``.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec import msgpack
+
+from p2pkit.core import Context, LocalProtocolError, MsgpackCodec, Operation
+from p2pkit.core.context import done
+from p2pkit.systems.storage.dynamo import messages as m
+from p2pkit.systems.storage.dynamo.coordinator import Coordinator
+from p2pkit.systems.storage.dynamo.merkle import MerkleTree, pull
+from p2pkit.systems.storage.dynamo.replica import Replica
+from p2pkit.systems.storage.dynamo.versions import Clock, Siblings, join
+from p2pkit.systems.storage.protocol import members
+from p2pkit.systems.storage.protocol.tasks import Task, pooled, start
+
+HANDOFFS = 16
+"""Maximum number of keys handed off concurrently."""
+
+Saved = tuple[members.Table, dict[bytes, Siblings], list[str]]
+
+
+class Dynamo(members.Member):
+    """One node of a key-value store with quorums, vector clocks and repair."""
+
+    codec = MsgpackCodec(
+        *members.MEMBERSHIP, m.Read, m.Stamp, m.State, m.Write, m.Written, m.Full,
+        m.Compare, m.Branches, max_bytes=members.MAX_MESSAGE_BYTES,
+    )  # fmt: skip
+    Config = m.DynamoConfig
+    config: m.DynamoConfig
+    shared_settings = "n", "merge"
+
+    def __init__(self, ctx: Context, config: m.DynamoConfig | None = None) -> None:
+        super().__init__(ctx, config)
+        self.coordinator = Coordinator(self.members, self.config)
+        self.replica = Replica(self.members, self.config)
+        self._handoff, self._sync, self._syncs = done("handoff"), done("sync"), 0
+
+    def get(self, key: bytes) -> Operation[m.Reading]:
+        """Read all siblings of a key, and the context with which to replace them."""
+
+        def task() -> Task[m.Reading]:
+            found = yield from self.coordinator.get(_key(key))
+            return m.Reading(found.values(), found.clock)
+
+        return self._begin("get", task())
+
+    def read(self, key: bytes) -> Operation[bytes | None]:
+        """Read a key as a register: return only its latest sibling, or None."""
+
+        def task() -> Task[bytes | None]:
+            found = yield from self.coordinator.get(_key(key))
+            return found.versions[-1].value if found.versions else None
+
+        return self._begin("read", task())
+
+    def put(self, key: bytes, value: bytes, context: Any = None) -> Operation[None]:
+        """Write a value that supersedes those in `context`, by default all found."""
+        value = members.require_bytes("a value", value, m.MAX_VALUE_BYTES)
+        return self._begin(
+            "put", self.coordinator.put(_key(key), value, _clock(context))
+        )
+
+    def delete(self, key: bytes, context: Any = None) -> Operation[None]:
+        """Delete values, superseding them as `put` would."""
+        task = self.coordinator.put(_key(key), None, _clock(context))
+        return self._begin("delete", task)
+
+    def merge(self, key: bytes, state: Siblings) -> Operation[None]:
+        """Write versions that exist already, such as those of a backup."""
+        state = members.require_type(state, Siblings, "state of a key")
+        dots = tuple(one.dot for one in state.versions)  # last-writer has no clock
+        state = Siblings(state.versions, join(state.clock, dots))
+        if not m.fits(state):
+            reason = f"the siblings of a key have at most {m.MAX_STATE_BYTES:,} bytes"
+            raise LocalProtocolError(reason)
+        return self._begin("merge", self.coordinator.write(_key(key), state))
+
+    def _answer(self, request: m.Read | m.Stamp | m.Write | m.Compare) -> members.Reply:
+        replica, tid = self.replica, request.tid
+        match request:
+            case m.Read():
+                return m.State(tid, replica.get(request.key))
+            case m.Stamp() if replica.stamp(request):
+                return m.State(tid, replica.get(request.key))
+            case m.Write() if replica.take(request.key, request.siblings, request.home):
+                return m.Written(tid)
+            case m.Compare():
+                tree = replica.trees.get(request.asker) or MerkleTree()
+                agrees = tree.hash(request.path) == request.hash
+                return m.Branches(tid, {} if agrees else tree.branches(request.path))
+        return m.Full(tid)
+
+    def _upkeep(self) -> None:
+        replica, every = self.replica, self.config.sync_rounds
+        replica.follow_ring()
+        if replica.hints and self._handoff.done:
+            self._handoff = pooled(
+                map(replica.hand_off, replica.deliverable()), HANDOFFS
+            )
+        peers = [one for one in self.members.up if one != self.members.me]
+        if peers and every and self.members.round % every == 0 and self._sync.done:
+            self._syncs += 1
+            peer = peers[(self.ctx.me.id + self._syncs) % len(peers)]  # round-robin
+            self._sync = start(
+                pull(self.members, peer, replica.trees[peer], replica.take)
+            )
+
+    def inspect(self) -> dict[str, Any]:
+        """Return values, clocks and hints, each by key in hexadecimal."""
+        data, hints = sorted(self.replica.data.items()), self.replica.hints
+        return {
+            "data": {key.hex(): [v.value for v in one.versions] for key, one in data},
+            "clocks": {key.hex(): dict(one.clock) for key, one in data},
+            "hints": {key.hex(): sorted(homes) for key, homes in hints.items()},
+        }
+
+    def save(self) -> bytes:
+        """Return the members, the data and the nonces of stamped writes."""
+        replica = self.replica
+        return msgpack.encode((self.members.saved(), replica.data, [*replica.stamped]))
+
+    def restore(self, saved: bytes) -> None:
+        """Load what `save` returned."""
+        table, data, stamped = msgpack.decode(saved, type=Saved)
+        self.members.merge(table)
+        for key, state in data.items():
+            self.replica.keep(key, state)
+        self.replica.stamped.update(dict.fromkeys(stamped))
+
+
+def _key(key: object) -> bytes:
+    return members.require_bytes("a key", key, m.MAX_KEY_BYTES)
+
+
+def _clock(context: object) -> Any:
+    return members.require_type(
+        context, Clock | None, "context, such as get(key).context"
+    )

@@ -1,0 +1,83 @@
+"""Quorums: send a request to all N replicas of a key, and wait for R or W replies.
+
+What it shows: if R + W > N, every read overlaps the last write, as long as both use the
+same N *home* replicas. A sloppy quorum also counts *fallback* nodes, further down the
+preference list: it is more available, but reads and writes need not overlap.
+
+Source: D. Gifford, "Weighted Voting for Replicated Data", SOSP 1979; G. DeCandia et
+al., "Dynamo", SOSP 2007, sections 4.5 and 4.6.
+Read next: ``coordinator.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from p2pkit.core import Address, Operation, RequestTimeout, brief
+from p2pkit.systems.storage.dynamo.messages import DynamoConfig, Written
+from p2pkit.systems.storage.protocol.members import Members, Reply, Request
+
+
+class Quorum:
+    """One request to the replicas of a key.
+
+    `request` builds it from a home replica and a transaction id. `reached` resolves
+    after `needed` replies of the `expected` type, `ended` when none is outstanding.
+    """
+
+    def __init__(
+        self,
+        members: Members,
+        config: DynamoConfig,
+        key: bytes,
+        request: Callable[[Address, bytes], Request],
+        expected: type[Reply],
+        needed: int,
+    ) -> None:
+        self.members, self.config, self.key = members, config, key
+        self.request, self.expected, self.needed = request, expected, needed
+        self.homes = members.owners(key, config.n)
+        has_stand_ins = config.sloppy or (config.handoff and expected is Written)
+        others = members.walk(key) if has_stand_ins else ()
+        self.stand_ins = (one for one in others if one not in self.homes)
+        self.replies: dict[Address, Any] = {}  # valid replies, in order of arrival
+        self.reached: Operation[None] = Operation("quorum")
+        self.ended: Operation[None] = Operation("quorum")
+        self.waiting = 1  # held during the loop: our own reply arrives synchronously
+        for home in self.homes:
+            self._ask(home, home)
+        self._count()
+
+    def _ask(self, peer: Address, home: Address) -> None:
+        self.waiting += 1
+        is_up, replace = peer in self.members.up, partial(self._ask_stand_in, home)
+        request, on_slow = partial(self.request, home), replace if is_up else None
+        asked = self.members.ask(peer, request, self.expected, on_slow)
+        asked.then(partial(self._on_reply, peer))
+        if not is_up:  # it was queried anyway, since it may have recovered
+            replace()
+
+    def _ask_stand_in(self, home: Address) -> None:
+        if stand_in := next(self.stand_ins, None):
+            self._ask(stand_in, home)
+
+    def _on_reply(self, peer: Address, asked: Operation[Any]) -> None:
+        if asked.result and (peer in self.homes or self.config.sloppy):
+            self.replies[peer] = asked.result
+        self._count()
+
+    def _count(self) -> None:
+        self.waiting -= 1
+        if len(self.replies) >= self.needed:
+            self.reached.finish(None)
+        elif not self.waiting:
+            reason = (
+                f"{brief(self.key)} needs {self.needed} replicas, and all but "
+                f"{len(self.replies)} are silent or full: bring nodes back, lower r "
+                "and w, or set sloppy=True"
+            )
+            self.reached.fail(RequestTimeout(reason))
+        if not self.waiting:
+            self.ended.finish(None)

@@ -1,0 +1,117 @@
+"""A replica: the keys that a node stores for itself and on behalf of others.
+
+What it shows: hinted handoff. A fallback node stores a write with a *hint* that names
+the intended replica, delivers it when that node recovers, and then deletes it. Keys
+move to a newly joined node in the same way.
+
+Source: G. DeCandia et al., "Dynamo", SOSP 2007, sections 4.6 and 4.9.
+Read next: ``merkle.py``, for when the fallback node fails too.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from functools import partial
+
+from msgspec import msgpack
+
+from p2pkit.core import Address, Context, Recent, short
+from p2pkit.protocols.anti_entropy import Updated
+from p2pkit.systems.storage.dynamo import messages as m
+from p2pkit.systems.storage.dynamo.merkle import MerkleTree, digest
+from p2pkit.systems.storage.dynamo.versions import MERGES, Siblings
+from p2pkit.systems.storage.protocol.members import Members
+from p2pkit.systems.storage.protocol.tasks import Task
+
+REMEMBERED = 16_384
+"""Maximum write nonces remembered for detecting duplicate requests."""
+
+
+def fresh_name(ctx: Context) -> str:
+    """Return a writer name that is unique across nodes and across disk losses."""
+    unique = digest(b"%r%b" % (ctx.now(), ctx.rng.randbytes(8)))
+    return f"{short(ctx.me.id)}/{unique[:6].hex()}"
+
+
+class Replica:
+    """The local store of one node: its keys, hints and Merkle trees."""
+
+    def __init__(self, members: Members, config: m.DynamoConfig) -> None:
+        self.members, self.config, self.ring = members, config, members.ring
+        self.merge = MERGES[config.merge]
+        self.data: dict[bytes, Siblings] = {}
+        self.hints: dict[bytes, set[Address]] = {}  # intended replicas, by key
+        self.trees = defaultdict[Address, MerkleTree](MerkleTree)  # of shared keys
+        # Deleting a key also loses its counter, so each key gets its own writer name.
+        self.names = defaultdict[bytes, str](partial(fresh_name, members.ctx))
+        self.stamped = Recent[str, None](REMEMBERED)
+
+    def get(self, key: bytes) -> Siblings:
+        return self.data.get(key, Siblings())
+
+    def take(self, key: bytes, state: Siblings, home: Address | None = None) -> bool:
+        """Merge a state intended for `home`; return False if it does not fit."""
+        merged = self.merge(self.get(key), state)
+        if not self._has_room(key) or not m.fits(merged):
+            return False
+        if merged != self.get(key):
+            self.members.ctx.emit(Updated(key, None))
+        self.keep(key, merged, home)
+        return True
+
+    def stamp(self, write: m.Stamp) -> bool:
+        """Assign a new write its dot and store it; return whether it is stored."""
+        key = write.key
+        if write.nonce not in self.stamped and self._has_room(key):
+            old, name = self.get(key), self.names[key]
+            if self.take(
+                key, old.write(name, write.value, write.context, write.time_us)
+            ):
+                self.stamped.put(write.nonce, None)
+        if key not in self.data:
+            self.names.pop(key, None)
+        return write.nonce in self.stamped and key in self.data
+
+    def deliverable(self) -> list[bytes]:
+        """Return the hinted keys for which an intended replica is up."""
+        up = set(self.members.up)
+        return [key for key, homes in self.hints.items() if not up.isdisjoint(homes)]
+
+    def hand_off(self, key: bytes) -> Task[None]:
+        """Deliver a hinted key to its live replicas; delete it once all have it."""
+        for home in sorted(self.hints.get(key, set()) & self.members.up.keys()):
+            state = self.data[key]
+            write = partial(m.Write, key=key, siblings=state, home=home)
+            written = yield self.members.ask(home, write, m.Written)
+            if written and key in self.hints and self.data[key] == state:
+                self.hints[key].discard(home)
+                if not self.hints[key]:
+                    del self.hints[key], self.data[key]
+                    self.names.pop(key, None)
+                    return
+
+    def follow_ring(self) -> None:
+        """Rebuild the trees and hints if the ring's membership has changed."""
+        if self.ring is not self.members.ring:
+            self.ring = self.members.ring
+            self.trees.clear()
+            self.hints.clear()
+            for key, state in self.data.items():
+                self.keep(key, state)
+
+    def keep(self, key: bytes, state: Siblings, hint: Address | None = None) -> None:
+        """Store a key; add it to the Merkle trees if it is ours, else to the hints."""
+        self.data[key] = state
+        homes, me = self.members.owners(key, self.config.n), self.members.me
+        if me in homes:
+            self.hints.pop(key, None)
+            hashed = digest(msgpack.encode(state))
+            for peer in homes:
+                if peer != me:
+                    self.trees[peer].enter(key, hashed)
+        else:
+            owed = [home for home in homes if home == hint] or homes
+            self.hints.setdefault(key, set()).update(owed)
+
+    def _has_room(self, key: bytes) -> bool:
+        return key in self.data or len(self.data) < self.config.max_keys

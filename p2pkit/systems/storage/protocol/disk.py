@@ -1,0 +1,66 @@
+"""A node's fragment store: at most one fragment per value, and only complete ones."""
+
+from __future__ import annotations
+
+from p2pkit.systems.storage.protocol.messages import Fragment, StorageConfig, Store
+from p2pkit.systems.storage.protocol.reed_solomon import fragment_bytes
+
+ENTRY_BYTES = 256
+"""Overhead charged per fragment, so that empty fragments also use up capacity."""
+
+MAX_ARRIVING_BYTES = 1 << 27
+"""Maximum total size of partly received fragments; the oldest are evicted."""
+
+
+class Disk:
+    """Fragments by the key of their value."""
+
+    def __init__(self, config: StorageConfig) -> None:
+        self.config, self.used_bytes = config, 0
+        self.fragments: dict[bytes, Fragment] = {}
+        self._arriving: dict[tuple[bytes, int], bytearray] = {}
+        self._arriving_bytes = 0
+
+    def keep(self, key: bytes, fragment: Fragment) -> None:
+        self.drop(key)
+        self.fragments[key] = fragment
+        self.used_bytes += len(fragment.data) + ENTRY_BYTES
+
+    def drop(self, key: bytes) -> None:
+        if old := self.fragments.pop(key, None):
+            self.used_bytes -= len(old.data) + ENTRY_BYTES
+
+    def scrub(self, key: bytes) -> None:
+        """Drop a fragment if it is corrupt, so that repair regenerates it."""
+        if key in self.fragments and not self.fragments[key].is_intact(key):
+            self.drop(key)
+
+    def write(self, store: Store) -> bool:
+        """Write a slice (idempotently); return whether it was accepted."""
+        key, part, config = store.key, store.part, self.config
+        held = self.fragments.get(key)
+        if held and (held.index == part.index or held.index != store.replaces):
+            return held.checksum == part.checksum
+        length = fragment_bytes(part.size, config.k)
+        is_full = self.used_bytes + length + ENTRY_BYTES > config.capacity_bytes
+        data = self._take_arriving((key, part.checksum))
+        if is_full or part.index >= config.n or store.offset > len(data):
+            return False
+        data[store.offset : store.offset + len(part.data)] = part.data
+        if len(data) < length:
+            self._arriving[key, part.checksum] = data
+            self._arriving_bytes += len(data) + ENTRY_BYTES
+            while self._arriving_bytes > MAX_ARRIVING_BYTES:
+                self._take_arriving(next(iter(self._arriving)))
+            return True
+        whole = part.with_data(bytes(data))
+        if len(data) > length or not whole.is_intact(key):
+            return False
+        self.keep(key, whole)
+        return True
+
+    def _take_arriving(self, name: tuple[bytes, int]) -> bytearray:
+        if name not in self._arriving:
+            return bytearray()
+        self._arriving_bytes -= len(self._arriving[name]) + ENTRY_BYTES
+        return self._arriving.pop(name)

@@ -1,0 +1,140 @@
+"""Holders: find the fragments of one value, fetch enough, place those that are missing.
+
+What it shows: there is no directory. Fragments go to the first live successors of their
+key on the ring, one each, so walking the ring from the key finds them. Put, get
+and repair are all made of the three steps on this page.
+Source: F. Dabek et al., "Designing a DHT for Low Latency and High Throughput", NSDI
+2004 (DHash++).
+Read next: ``repair.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from functools import partial
+from itertools import chain, islice
+
+from p2pkit.core import Address
+from p2pkit.systems.storage.protocol import isal
+from p2pkit.systems.storage.protocol import messages as m
+from p2pkit.systems.storage.protocol.members import Members
+from p2pkit.systems.storage.protocol.reed_solomon import fragment_bytes
+from p2pkit.systems.storage.protocol.tasks import Task, together
+
+
+class Holders:
+    """The nodes that hold one value's fragments, as discovered by probing."""
+
+    def __init__(self, members: Members, config: m.StorageConfig, key: bytes) -> None:
+        self.members, self.key, self.k, self.n = members, key, config.k, config.n
+        self.unasked, self.asked = members.walk(key), list[Address]()
+        self.answers: dict[Address, int | None] = {}  # the index that each holds
+
+    def holding(self) -> dict[Address, int]:
+        """Return the fragment index of each holder, in ring order."""
+        answers = ((peer, self.answers.get(peer)) for peer in self.asked)
+        return {peer: index for peer, index in answers if index is not None}
+
+    def count(self) -> int:
+        """Return the number of distinct fragments; with k = 1, each replica counts."""
+        indices = [index for index in self.answers.values() if index is not None]
+        return len(indices if self.k == 1 else set(indices))
+
+    def find(self, wanted: int, needed: int) -> Task[None]:
+        """Probe nodes along the ring, in waves, until `wanted` fragments are found.
+
+        Waves double until `needed` are found. From then on each wave probes one node
+        per missing fragment, and a wave that finds nothing new ends the search.
+        """
+        size = self.n
+        while wave := list(islice(self.unasked, size)):
+            before = self.count()
+            self.asked += wave
+            yield together(map(self.probe, wave), lambda: self.count() >= wanted)
+            if self.count() >= wanted or self.count() == before >= needed:
+                return
+            size = len(self.asked) if self.count() < needed else self.n - self.count()
+
+    def probe(self, peer: Address) -> Task[bool]:
+        reply = yield self.members.ask(peer, partial(m.Probe, key=self.key), m.Holds)
+        if reply:
+            self.answers[peer] = reply.index
+        return self.answers.get(peer) is not None
+
+    def fetch(self) -> Task[bytes | None]:
+        """Download k fragments, preferring the local one, and decode the value."""
+        left, got = self.holding(), dict[int, m.Fragment]()
+
+        def download(peer: Address) -> Task[None]:
+            del left[peer]
+            if fragment := (yield from self._download(peer)):
+                got[fragment.index] = fragment
+
+        while lacking := self.k - len(got):
+            peers = sorted(left, key=lambda peer: peer == self.members.me)
+            sources = {left[peer]: peer for peer in peers if left[peer] not in got}
+            if len(sources) < lacking:
+                return None
+            best = sorted(sources.values(), key=lambda peer: peer != self.members.me)
+            yield together(map(download, best[:lacking]))
+        return rebuild(self.key, list(got.values()), self.k)
+
+    def fill(self, value: bytes) -> Task[None]:
+        """Encode the missing fragments and upload them."""
+        coded = isal.encode(value, self.k, self.n)
+        missing = (i for i in range(self.n) if i not in self.answers.values())
+        yield from self.place(
+            m.Fragment.of(self.key, index, len(value), coded[index])
+            for index in islice(missing, max(0, self.n - self.count()))
+        )
+
+    def place(self, fragments: Iterable[m.Fragment]) -> Task[None]:
+        """Upload each fragment to a node that has none, or else has a duplicate."""
+        holding = self.holding()
+        first = {index: peer for peer, index in reversed(holding.items())}
+        empty = [one for one in self.asked if self.answers.get(one, 0) is None]
+        duplicates = [one for one in holding if one != first[holding[one]]]
+        spare = chain(empty, self.unasked, duplicates if self.k > 1 else ())
+
+        def upload(fragment: m.Fragment) -> Task[None]:
+            for peer in spare:
+                if (yield from self._upload(peer, fragment)):
+                    self.answers[peer] = fragment.index
+                    return
+
+        yield together(map(upload, fragments))
+
+    def _download(self, peer: Address) -> Task[m.Fragment | None]:
+        data = bytearray()
+        while True:
+            fetch = partial(m.Fetch, key=self.key, offset=len(data))
+            reply = yield self.members.ask(peer, fetch, m.Fetched)
+            if not reply or not reply.part:
+                return None
+            part: m.Fragment = reply.part
+            data += part.data
+            length = fragment_bytes(part.size, self.k)
+            if len(data) >= length or len(part.data) < m.SLICE_BYTES:
+                whole = part.with_data(bytes(data))
+                return (
+                    whole if len(data) == length and whole.is_intact(self.key) else None
+                )
+
+    def _upload(self, peer: Address, fragment: m.Fragment) -> Task[bool]:
+        store = partial(m.Store, key=self.key, replaces=self.answers.get(peer))
+        for offset in range(0, len(fragment.data) or 1, m.SLICE_BYTES):
+            request = partial(store, offset=offset, part=fragment.slice(offset))
+            reply = yield self.members.ask(peer, request, m.Stored)
+            if not reply or not reply.ok:
+                return False
+        return True
+
+
+def rebuild(key: bytes, fragments: Sequence[m.Fragment], k: int) -> bytes | None:
+    """Decode a value from fragments; None if too few or if it does not match `key`."""
+    size = fragments[0].size
+    pieces = {one.index: one.data for one in fragments if one.size == size}
+    if len(pieces) < k:
+        return None
+    value = isal.decode(pieces, k, size)
+    return value if m.key_of(value) == key else None

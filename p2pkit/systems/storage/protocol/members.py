@@ -1,0 +1,358 @@
+"""Full membership for a store: each node knows all others and places keys locally.
+
+Each node increments a heartbeat counter every round, and gossips all counters to a
+random peer. A member whose counter stops is down, but stays on the ring until it is
+retired. Timeouts are counted in local rounds, so a node that was paused or starved of
+CPU does not resume by marking all others down.
+Source: R. van Renesse et al., "A Gossip-Style Failure Detection Service", 1998; G.
+DeCandia et al., "Dynamo", SOSP 2007, section 4.8.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from functools import lru_cache
+from typing import Annotated, Any, ClassVar
+
+from msgspec import Meta, ValidationError, convert
+
+from p2pkit.core import (
+    Address,
+    Contact,
+    Context,
+    Edge,
+    Joined,
+    LocalProtocolError,
+    Message,
+    Operation,
+    PeerUnreachable,
+    Protocol,
+    RemoteProtocolError,
+    Requests,
+    Settings,
+    Timer,
+    brief,
+    format_address,
+)
+from p2pkit.protocols.hashing import Ring
+from p2pkit.systems.storage.protocol.tasks import T, Task, start, together
+
+MAX_MESSAGE_BYTES = 65_000
+MAX_MEMBERS = 1000
+"""Maximum members, so that the membership table fits one message."""
+
+MAX_REQUESTS = 1 << 17
+"""Maximum requests in flight; those to a dead member pile up for `answer_s`."""
+
+POINTS = 64
+"""Virtual nodes per member; shares of the ring then vary by about an eighth."""
+
+RETIRED = 2**62
+"""The heartbeat counter of a permanently removed member; no counter exceeds it."""
+
+Seconds = Annotated[float, Meta(gt=0.0, le=1e9)]
+Tid = Annotated[bytes, Meta(max_length=4)]
+Peer = tuple[Annotated[str, Meta(max_length=45)], Annotated[int, Meta(ge=1, le=65_535)]]
+Table = tuple[tuple[Peer, Annotated[int, Meta(ge=0, le=RETIRED)], bool], ...]
+"""The membership table: each member's address, heartbeat, and whether it is up."""
+
+
+class Request(Message, frozen=True):
+    tid: Tid
+
+
+class Reply(Message, frozen=True):
+    tid: Tid
+
+
+class Join(Request, frozen=True):
+    """A join request with the sender's settings; a guest stays off the ring."""
+
+    terms: str
+    is_guest: bool
+
+
+class Welcome(Reply, frozen=True):
+    """The reply to `Join`: the shared settings and the membership table."""
+
+    terms: Annotated[str, Meta(max_length=100)]
+    table: Table
+
+
+class Gossip(Message, frozen=True):
+    """The sender's membership table, with all heartbeat counters."""
+
+    terms: str
+    table: Table
+    is_answer: bool
+
+
+MEMBERSHIP = Join, Welcome, Gossip
+
+
+class MemberConfig(Settings, frozen=True, kw_only=True):
+    """Timeouts between members; the defaults suit a LAN."""
+
+    round_s: Seconds = 0.5  # between rounds of gossip and maintenance
+    # Rounds without a new heartbeat after which a member is marked down
+    silent_rounds: Annotated[int, Meta(ge=2)] = 10
+    resend_s: Seconds = 0.5  # until a request is sent again
+    answer_s: Seconds = 4.0  # until a request times out
+    read_only: bool = False  # a guest: it puts and gets, but stores nothing
+
+
+@lru_cache(maxsize=16)
+def _ring(members: frozenset[Address]) -> tuple[Ring, dict[str, Address]]:
+    named = {format_address(one): one for one in members}
+    return Ring(named, POINTS), named
+
+
+class Members:
+    """One node's membership list, and its requests to other members.
+
+    `terms`: the settings that all members must share. `answer`: the request handler.
+    """
+
+    def __init__(
+        self,
+        ctx: Context,
+        config: MemberConfig,
+        terms: str,
+        answer: Callable[[Any], Reply],
+    ) -> None:
+        self.ctx, self.config, self.terms, self.answer = ctx, config, terms, answer
+        self.me, self.round = ctx.me.address, 0
+        self.counts: dict[Address, int] = {}
+        self.up: dict[Address, int] = {}  # with the round of its last heartbeat
+        self.ring: frozenset[Address] = frozenset()  # all but the retired
+        # Called for a member that is down, or has restarted and may have lost its disk
+        self.on_lost: Callable[[Address], None] = lambda _: None
+        self.requests = Requests(
+            ctx, resend_s=config.resend_s, timeout_s=config.answer_s, limit=MAX_REQUESTS
+        )
+        if not config.read_only:
+            self.merge(((self.me, 0, True),))
+
+    def owners(self, key: bytes, count: int) -> list[Address]:
+        """Return the first `count` successors of a key, whether up or down."""
+        if not self.ring:
+            return []
+        ring, named = _ring(self.ring)
+        return [named[one] for one in ring.owners(key, count)]
+
+    def walk(self, key: bytes) -> Iterator[Address]:
+        """Yield the live members in ring order, starting at a key."""
+        passed = 0
+        while more := self.owners(key, 2 * passed + 8)[passed:]:
+            yield from (one for one in more if one in self.up)
+            passed += len(more)
+
+    def ask(
+        self,
+        peer: Address,
+        request: Callable[[bytes], Request],
+        expected: type[Reply],
+        on_slow: Callable[[], None] | None = None,
+    ) -> Operation[Any]:
+        """Send a request to a member or this node; resolves to the reply or None."""
+        asked: Operation[Any] = Operation("ask")
+
+        def end(reply: Reply | None = None) -> None:
+            asked.finish(reply if isinstance(reply, expected) else None)
+
+        if peer == self.me:
+            end(self.answer(request(b"")))
+        else:
+            self.requests.ask(peer, request, end, end, on_slow)
+        return asked
+
+    def receive(self, sender: Address, message: Any) -> None:
+        match message:
+            case Reply():
+                if pending := self.requests.settle(sender, message.tid):
+                    pending.on_reply(message)
+            case Gossip():
+                if message.terms != self.terms:
+                    raise RemoteProtocolError("gossip of another store")
+                self.merge(message.table)
+                if not message.is_answer:
+                    self.ctx.send(sender, Gossip(self.terms, self.table(), True))
+            case Join():
+                if message.terms == self.terms and not message.is_guest:
+                    self._admit(sender)
+                self.ctx.send(sender, Welcome(message.tid, self.terms, self.table()))
+            case _:
+                self.ctx.send(sender, self.answer(message))
+
+    def join(self, contacts: Sequence[Address]) -> Task[None]:
+        """Send `Join` to the contacts and all they list, so all know us at once."""
+        greeted, answered = {self.me}, list[Address]()
+        is_guest = self.config.read_only
+
+        def greet(peer: Address) -> Task[None]:
+            reply = yield self.ask(
+                peer, lambda t: Join(t, self.terms, is_guest), Welcome
+            )
+            if reply and reply.terms != self.terms:
+                reason = (
+                    f"the store at {format_address(peer)} has {reply.terms}, and this "
+                    f"node has {self.terms}: give it the same settings"
+                )
+                raise LocalProtocolError(reason)
+            if reply:
+                answered.append(peer)
+                self.merge(reply.table)
+
+        while new := sorted({*contacts, *self.up} - greeted):
+            greeted.update(new)
+            yield together(map(greet, new))
+            if is_guest:
+                break
+        if not answered and (silent := [one for one in contacts if one != self.me]):
+            where = ", ".join(map(format_address, silent))
+            reason = f"no node answered at {where}: check that a node is there"
+            raise PeerUnreachable(reason)
+        self.ctx.emit(Joined(len(answered)))
+
+    def tick(self) -> None:
+        """Advance our heartbeat, and mark members down that have timed out."""
+        self.round += 1
+        if self.me in self.ring:
+            self.merge(((self.me, self.counts[self.me] + 1, True),))
+        oldest = self.round - self.config.silent_rounds
+        for peer in [one for one, heard in self.up.items() if heard < oldest]:
+            del self.up[peer]
+            self.on_lost(peer)
+
+    def gossip(self, contacts: Sequence[Address]) -> None:
+        """Gossip to a live member, and sometimes a down one, so partitions heal."""
+        rng = self.ctx.rng
+        up = [one for one in self.up if one != self.me]
+        down = sorted({*self.ring, *contacts} - {*self.up, self.me})
+        called = [rng.choice(up)] if up else []
+        if rng.random() < len(down) / (len(up) + 1):
+            called.append(rng.choice(down))
+        for peer in called:
+            self.ctx.send(peer, Gossip(self.terms, self.table(), False))
+
+    def table(self) -> Table:
+        return tuple([(one, n, one in self.up) for one, n in self.counts.items()])
+
+    def saved(self) -> Table:
+        """Return the table to persist, without the ever-changing heartbeats."""
+        return tuple(
+            (one, n if n == RETIRED else 0, is_up) for one, n, is_up in self.table()
+        )
+
+    def merge(self, table: Table) -> None:
+        """Adopt every higher heartbeat, including our own, which a restart resets."""
+        counts = self.counts
+        for peer, count, is_up in table:
+            if peer not in counts:
+                if len(counts) >= MAX_MEMBERS or not peer[0].isascii():
+                    continue
+                self.ring |= {peer}
+            elif count <= counts[peer]:
+                continue
+            counts[peer] = count
+            if count == RETIRED:
+                self.ring -= {peer}
+                self.up.pop(peer, None)
+                self.on_lost(peer)
+            elif is_up:
+                self.up[peer] = self.round
+
+    def _admit(self, peer: Address) -> None:
+        if peer in self.ring:
+            self.up[peer] = self.round
+            self.on_lost(peer)
+        self.merge(((peer, 0, True),))
+
+
+class Member(Protocol):
+    """The base of store nodes; subclasses add operations, `_answer` and `_upkeep`."""
+
+    topology = None  # nodes discover their peers themselves
+    shared_settings: ClassVar[tuple[str, ...]]
+
+    def __init__(self, ctx: Context, config: Any = None) -> None:
+        super().__init__(ctx, self.Config.of(config))
+        terms = (f"{one}={getattr(self.config, one)}" for one in self.shared_settings)
+        self.members = Members(ctx, self.config, " ".join(terms), self._answer)
+        self._timer: Timer | None = None
+        self._operations = 0
+
+    def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
+        """Join through any of these addresses; none for the first node."""
+        self.contacts = tuple(contacts)
+        if self._timer is None:
+            first_s = self.ctx.rng.uniform(0, self.config.round_s)
+            self._timer = self.ctx.after(first_s, self._on_round)
+        return start(self.members.join(contacts), "bootstrap")
+
+    def retire(self, address: Address) -> None:
+        """Remove a member from the ring permanently; others take over its keys."""
+        if not any(address == one for one in self.members.counts):
+            reason = f"{brief(address)} is no member: name one by its (host, port)"
+            raise LocalProtocolError(reason)
+        self.members.merge(((address, RETIRED, False),))
+
+    def receive(self, sender: Address, message: Any) -> None:
+        """Handle one message."""
+        self.members.receive(sender, message)
+
+    def neighbors(self) -> Iterator[Edge]:
+        """Yield the members that are up."""
+        for peer in self.members.up:
+            if peer != self.members.me:
+                number = self.choose_id(self.ctx.rng, peer, None)
+                yield Edge("member", Contact(number, peer))
+
+    def stop(self) -> None:
+        """Cancel pending requests and the gossip timer."""
+        self.members.requests.stop()
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _begin(self, verb: str, task: Task[T]) -> Operation[T]:
+        """Run an operation's task, and emit an event when it ends."""
+        self._operations += 1
+        operation = start(task, verb)
+        operation.number, operation.began_s = self._operations, self.ctx.now()
+        operation.then(lambda ended: self.ctx.emit(ended.event()))
+        return operation
+
+    def _on_round(self) -> None:
+        self._timer = self.ctx.after(self.config.round_s, self._on_round)
+        self.members.tick()
+        self.members.gossip(self.contacts)
+        self._upkeep()
+
+    def _answer(self, request: Any) -> Reply:
+        raise NotImplementedError
+
+    def _upkeep(self) -> None:
+        raise NotImplementedError
+
+
+def require_bytes(what: str, given: object, most: int) -> bytes:
+    """Return an argument as bytes (text as UTF-8), or raise `LocalProtocolError`."""
+    if isinstance(given, str):
+        given = given.encode(errors="surrogatepass")
+    if not isinstance(given, bytes | bytearray | memoryview):
+        reason = f"{what} is bytes or text, not {brief(given)}"
+        raise LocalProtocolError(reason)
+    data = bytes(given)
+    if len(data) > most:
+        reason = f"{what} has at most {most:,} bytes, and this one has {len(data):,}"
+        raise LocalProtocolError(reason)
+    return data
+
+
+def require_type(given: object, kind: Any, what: str) -> Any:
+    """Convert an argument to the wire type `kind`, or raise `LocalProtocolError`."""
+    try:
+        return convert(given, kind)
+    except ValidationError:
+        reason = f"{brief(given)} is no {what}"
+        raise LocalProtocolError(reason) from None

@@ -1,0 +1,137 @@
+"""A storage node: immutable values, stored redundantly to survive node failures.
+
+What it shows: replication is a special case of coding. A value becomes n fragments of
+which any k restore it; k = 1 is n copies. Its key is its hash, so a reader checks what
+it gets.
+Source: H. Weatherspoon, J. Kubiatowicz, "Erasure Coding vs. Replication", IPTPS 2002.
+Simplified: nothing is deleted, and nodes may crash but are not malicious.
+Read next: ``holders.py``.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec import msgpack
+
+from p2pkit.core import (
+    Context,
+    Id,
+    LocalProtocolError,
+    MsgpackCodec,
+    Operation,
+    RequestTimeout,
+    brief,
+    short,
+)
+from p2pkit.systems.storage.protocol import members
+from p2pkit.systems.storage.protocol import messages as m
+from p2pkit.systems.storage.protocol.disk import Disk
+from p2pkit.systems.storage.protocol.holders import Holders
+from p2pkit.systems.storage.protocol.repair import Repair
+from p2pkit.systems.storage.protocol.tasks import Task
+
+Saved = tuple[members.Table, int, dict[bytes, m.Fragment]]
+
+
+class Storage(members.Member):
+    """A storage node: replicas or Reed-Solomon fragments, with repair."""
+
+    codec = MsgpackCodec(
+        *members.MEMBERSHIP, m.Probe, m.Holds, m.Fetch, m.Fetched, m.Store, m.Stored,
+        max_bytes=members.MAX_MESSAGE_BYTES,
+    )  # fmt: skip
+    Config = m.StorageConfig
+    config: m.StorageConfig
+    shared_settings = "k", "n"
+
+    def __init__(self, ctx: Context, config: m.StorageConfig | None = None) -> None:
+        super().__init__(ctx, config)
+        self.disk = Disk(self.config)
+        self.repair = Repair(self.members, self.disk, self.config)
+
+    def put(self, value: bytes) -> Operation[Id]:
+        """Store a value of up to 16 MiB; resolves to its key."""
+        value = members.require_bytes("a value", value, m.MAX_VALUE_BYTES)
+        return self._begin("put", self._put(value))
+
+    def get(self, key: Id) -> Operation[bytes | None]:
+        """Fetch a value; None if no node has it. Fails if too few fragments remain."""
+        if type(key) not in (int, Id) or not 0 <= key < 256**m.KEY_BYTES:
+            reason = f"{brief(key)} is no key: give what put returned"
+            raise LocalProtocolError(reason)
+        return self._begin("get", self._get(key.to_bytes(m.KEY_BYTES)))
+
+    def _put(self, value: bytes) -> Task[Id]:
+        holders = Holders(self.members, self.config, m.key_of(value))
+        yield from holders.find(wanted=self.config.n, needed=0)
+        yield from holders.fill(value)
+        if holders.count() < (needed := self.config.w or self.config.n):
+            reason = (
+                f"only {holders.count()} of {needed} fragments found a node of "
+                "their own that is up and has free space: add nodes, or lower "
+                "n or w"
+            )
+            raise RequestTimeout(reason)
+        return Id.from_bytes(holders.key)
+
+    def _get(self, key: bytes) -> Task[bytes | None]:
+        k, everybody = self.config.k, len(self.members.ring)
+        written = self.config.w or self.config.n
+        for wanted in (k, everybody + 1):  # the first k to answer; if they fail, all
+            holders = Holders(self.members, self.config, key)
+            yield from holders.find(wanted, needed=wanted)
+            if (value := (yield from holders.fetch())) is not None:
+                return value
+            silent = everybody - len(holders.answers)
+            if not holders.count() and silent < written <= everybody:
+                return None  # if it existed, one of its holders would have replied
+            if holders.count() < k:
+                break
+        reason = (
+            f"fewer than {k} good fragments of {short(int.from_bytes(key))} are in "
+            "reach: bring nodes back, or restore a backup"
+        )
+        raise RequestTimeout(reason)
+
+    def _answer(self, request: m.Probe | m.Fetch | m.Store) -> members.Reply:
+        held = self.disk.fragments.get(request.key)
+        match request:
+            case m.Probe():
+                return m.Holds(request.tid, held.index if held else None)
+            case m.Fetch():
+                return m.Fetched(
+                    request.tid, held.slice(request.offset) if held else None
+                )
+            case m.Store():
+                if self.config.w:  # the put may end with fragments missing
+                    self.repair.schedule([request.key])
+                return m.Stored(request.tid, self.disk.write(request))
+
+    def _upkeep(self) -> None:
+        if self.config.repair_at != 0:
+            self.repair.on_round()
+
+    def inspect(self) -> dict[str, Any]:
+        """Return the index of each fragment held, by key in hexadecimal."""
+        held = {key.hex(): one.index for key, one in self.disk.fragments.items()}
+        return {"fragments": held, "used_bytes": self.disk.used_bytes}
+
+    def save(self) -> bytes:
+        """Save the membership table and the fragments."""
+        return msgpack.encode(
+            (self.members.saved(), self.config.k, self.disk.fragments)
+        )
+
+    def restore(self, saved: bytes) -> None:
+        """Load what `save` returned."""
+        table, k, fragments = msgpack.decode(saved, type=Saved)
+        if k != self.config.k:
+            reason = (
+                f"the saved fragments were made with k={k}: start with that setting"
+            )
+            raise LocalProtocolError(reason)
+        self.members.merge(table)
+        for key, fragment in fragments.items():
+            self.disk.keep(key, fragment)
+        self.repair.schedule(fragments)

@@ -1,0 +1,103 @@
+"""Repair: regenerate the fragments of failed nodes before too few are left.
+
+What it shows: erasure coding saves space but costs bandwidth. To regenerate even one
+fragment a node needs k, so replacing m of them moves k - 1 + m. Eager repair pays the k
+- 1 for every loss; lazy repair pays once for several, at a higher risk of data loss.
+Source: R. Bhagwan et al., "Total Recall", NSDI 2004, for lazy repair; B. Chun et al.,
+"Efficient Replica Maintenance", NSDI 2006, for reintegrating nodes that return.
+Read next: ``dynamo/node.py``, for mutable values.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import takewhile
+
+from p2pkit.core import Address
+from p2pkit.core.context import done
+from p2pkit.systems.storage.protocol.disk import Disk
+from p2pkit.systems.storage.protocol.holders import Holders
+from p2pkit.systems.storage.protocol.members import Members
+from p2pkit.systems.storage.protocol.messages import Repaired, StorageConfig
+from p2pkit.systems.storage.protocol.tasks import Task, pooled
+
+AT_ONCE = 4
+"""Maximum values repaired concurrently, so their slices fit the receive buffer."""
+
+
+class Repair:
+    """The repair process for the values of which one node holds a fragment."""
+
+    def __init__(self, members: Members, disk: Disk, config: StorageConfig) -> None:
+        self.members, self.disk, self.config = members, disk, config
+        self.ctx = members.ctx
+        self.threshold = config.n - 1 if config.repair_at is None else config.repair_at
+        self.due: dict[bytes, float] = {}  # when to check a value, earliest first
+        self.stuck: dict[bytes, None] = {}  # values that lack fragments or free nodes
+        self.lost, self.up = set[Address](), set[Address]()
+        self.audit_s = self.ctx.now() + config.audit_s
+        self.running = done("repair")
+        members.on_lost = self.lost.add
+
+    def check(self, key: bytes) -> Task[None]:
+        """Count a value's fragments, and repair it if at or below the threshold."""
+        self.disk.scrub(key)
+        holders = Holders(self.members, self.config, key)
+        for peer in self.members.walk(key):
+            if peer == self.members.me:
+                break
+            if (yield from holders.probe(peer)):
+                return  # only the first holder repairs, to avoid duplicate work
+        yield from holders.find(wanted=self.threshold + 1, needed=self.config.k)
+        left = holders.count()
+        if left > self.threshold:
+            return
+        value = yield from holders.fetch()
+        if value is not None:
+            yield from holders.fill(value)
+        if made := holders.count() - left:
+            self.ctx.emit(Repaired(int.from_bytes(key), left, made))
+        if holders.count() <= self.threshold:
+            self.stuck[key] = None
+
+    def hand_off(self, key: bytes) -> Task[None]:
+        """Hand our fragment to a member: a retired node gets no more requests."""
+        holders = Holders(self.members, self.config, key)
+        yield from holders.find(wanted=self.config.n, needed=0)
+        ours, placed = self.disk.fragments.get(key), holders.answers.values()
+        if ours and ours.index not in placed and holders.count() < self.config.n:
+            yield from holders.place([ours])
+            if ours.index not in placed:
+                self.stuck[key] = None
+
+    def schedule(self, keys: Iterable[bytes]) -> None:
+        """Check these values after `grace_s`, in which their holders may return."""
+        for key in keys:
+            self.due.setdefault(key, self.ctx.now() + self.config.grace_s)
+
+    def on_round(self) -> None:
+        """Schedule the values at risk, and run the checks that are due."""
+        now_s = self.ctx.now()
+        if now_s >= self.audit_s:
+            self.audit_s = now_s + self.config.audit_s
+            self.schedule(self.disk.fragments)
+        if self.lost:
+            self.schedule(filter(self._is_hit, self.disk.fragments))
+            self.lost.clear()
+        if self.members.up.keys() - self.up:
+            self.schedule(self.stuck)
+            self.stuck.clear()
+        self.up = set(self.members.up)
+        if self.due and self.running.done:
+            keys = list(takewhile(lambda key: self.due[key] <= now_s, self.due))
+            for key in keys:
+                del self.due[key]
+            task = self.check if self.members.me in self.members.ring else self.hand_off
+            self.running = pooled(map(task, keys), AT_ONCE)
+
+    def _is_hit(self, key: bytes) -> bool:
+        """Return whether a lost member was near a key; the audit covers the rest."""
+        members = self.members
+        near = 2 * self.config.n + len(members.ring) - len(members.up)
+        is_retired = not self.lost <= members.ring  # its position is no longer known
+        return is_retired or not self.lost.isdisjoint(members.owners(key, near))

@@ -1,0 +1,13 @@
+"""The option that live streaming adds to ``p2pkit node``."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+Source = Annotated[
+    Path | None,
+    typer.Option(metavar="PATH", help="stream: an HLS playlist, or its folder."),
+]

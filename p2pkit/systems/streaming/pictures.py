@@ -1,0 +1,65 @@
+"""Pictures of a live stream: the buffers and stalls of its viewers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from p2pkit._aliases import getattr_for
+from p2pkit.core import LocalProtocolError, Record
+from p2pkit.systems.streaming.protocol import Buffered, Stalled
+from p2pkit.view.figures import KNOWN, axes, say
+from p2pkit.view.picture import FAILED_COLOR
+from p2pkit.view.text import literal
+
+if TYPE_CHECKING:
+    from matplotlib.axes import Axes
+
+MOST_NAMES = 25
+
+
+def buffers(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
+    """Draw each viewer's buffer over time, a row each, and its stalls.
+
+    The level rises when a segment is complete, and falls during playback. A cross
+    marks the start of each stall, which may be too short for its hatched bar to show.
+    """
+    rows: dict[str, list[tuple[float, Buffered | Stalled]]] = {}
+    for one in trace:
+        if isinstance(one.event, Buffered | Stalled):
+            rows.setdefault(one.node, []).append((one.at_s, one.event))
+    if not rows:
+        reason = (
+            "no viewer has a segment yet: have a node film() or publish(), and wait"
+        )
+        raise LocalProtocolError(reason)
+    ax, names = ax or axes(height=4.0), sorted(rows)
+    first_s = min(row[0][0] for row in rows.values())
+    last_s = max(row[-1][0] for row in rows.values())
+    full_s = max(_level_s(event) for row in rows.values() for _, event in row) or 1.0
+    for y, name in enumerate(names):
+        ends_s, outline = [at_s for at_s, _ in rows[name][1:]], []
+        for (at_s, event), end_s in zip(rows[name], [*ends_s, last_s], strict=True):
+            x, level_s = at_s - first_s, _level_s(event)
+            played_s = min(level_s, end_s - at_s)
+            outline += [(x, 0.0), (x, level_s), (x + played_s, level_s - played_s)]
+            if isinstance(event, Stalled):
+                ax.barh(y, end_s - at_s, 0.9, x, color=FAILED_COLOR, hatch="///")
+                ax.plot(x, y, "X", color="black", mec="white", ms=9, zorder=3)
+        tops = [y + 0.45 - 0.9 * level_s / full_s for _, level_s in outline]
+        ax.fill_between([x for x, _ in outline], y + 0.45, tops, color=KNOWN, lw=0)
+    step = -(-len(names) // MOST_NAMES)
+    ax.set_yticks(
+        range(0, len(names), step), list(map(literal, names[::step])), fontsize=7
+    )
+    ax.set_ylim(len(names) - 0.5, -0.5)
+    ax.spines[["top", "right"]].set_visible(False)
+    return say(ax, "", "seconds", f"buffer (a row is {full_s:.1f} s); cross: stall")
+
+
+def _level_s(event: Buffered | Stalled) -> float:
+    return event.buffer_s + event.duration_s if isinstance(event, Buffered) else 0.0
+
+
+if not TYPE_CHECKING:
+    __getattr__ = getattr_for(__name__)

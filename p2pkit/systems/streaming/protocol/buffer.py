@@ -1,0 +1,104 @@
+"""The buffer: the latest segments of a stream, with the chunks received so far.
+
+What it shows: a live stream has no hash that is known in advance, so the source signs
+the hashes of each segment's chunks. A viewer can then accept a chunk from any peer, and
+forward it before the rest of the segment arrives.
+Source: RFC 7574 (PPSPP), section 6.1, which signs the root of a tree of these hashes.
+Read next: ``playback.py``.
+"""
+
+from __future__ import annotations
+
+from hashlib import sha256
+
+from msgspec.msgpack import encode
+
+from p2pkit.core.libraries import sign, verify
+from p2pkit.systems.streaming.protocol.messages import (
+    CHUNKS,
+    HASH_BYTES,
+    WINDOW,
+    Announce,
+    Chunk,
+    Header,
+)
+
+
+def cut(data: bytes) -> list[bytes]:
+    """Split a segment into `CHUNKS` chunks."""
+    size = -(-len(data) // CHUNKS)
+    return [data[i * size : (i + 1) * size] for i in range(CHUNKS)]
+
+
+def digest(chunk: bytes) -> bytes:
+    return sha256(chunk).digest()[:HASH_BYTES]
+
+
+def indexes(mask: int) -> list[int]:
+    """Return the chunk indices that are set in a bitmask.
+
+    Examples
+    --------
+    >>> indexes(0b1101)
+    [0, 2, 3]
+    """
+    return [i for i in range(mask.bit_length()) if mask >> i & 1]
+
+
+def signed(header: Header, secret: bytes) -> Announce:
+    return Announce(header, sign(secret, encode(header)))
+
+
+def is_authentic(news: Announce) -> bool:
+    return verify(news.header.key, news.signature, encode(news.header))
+
+
+class Segment:
+    """About one second of the stream; times are on the local clock."""
+
+    def __init__(self, news: Announce, now_s: float) -> None:
+        self.header, self.signature = news.header, news.signature
+        self.number, self.show = news.header.number, news.header.key[:4]
+        self.heard_s, self.born_s = now_s, now_s - news.age_s
+        self.chunks, self.mask = [b""] * CHUNKS, 0
+
+    def announce(self, now_s: float) -> Announce:
+        return Announce(self.header, self.signature, now_s - self.born_s)
+
+    def chunk(self, index: int) -> Chunk:
+        return Chunk(self.show, self.number, index, self.chunks[index])
+
+    def put(self, index: int, data: bytes) -> None:
+        self.chunks[index] = data
+        self.mask |= 1 << index
+
+
+class Buffer(dict[int, Segment]):
+    """Segments by number, in a sliding window that ends at the newest."""
+
+    newest = -1
+
+    @property
+    def window(self) -> range:
+        return range(max(0, self.newest - WINDOW + 1), self.newest + 1)
+
+    def add(self, segment: Segment) -> None:
+        self[segment.number] = segment
+        self.newest = max(self.newest, segment.number)
+        for number in [one for one in self if one <= self.newest - WINDOW]:
+            del self[number]
+
+    def since(self, number: int) -> list[Segment]:
+        """Return the segments from `number` on, oldest first."""
+        if number > self.newest:
+            return []
+        numbers = range(max(number, self.newest - WINDOW), self.newest + 1)
+        return [self[one] for one in numbers if one in self]
+
+    def masks(self) -> tuple[int, ...]:
+        return tuple(self[one].mask if one in self else 0 for one in self.window)
+
+    def is_right(self, chunk: Chunk) -> bool:
+        """Return whether a chunk matches the hash that the source signed."""
+        hashes = self[chunk.number].header.hashes
+        return hashes.startswith(digest(chunk.data), chunk.index * HASH_BYTES)

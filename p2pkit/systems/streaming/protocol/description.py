@@ -1,0 +1,86 @@
+"""Live streaming: actions, scene and tables, see `core.description`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from p2pkit.core.description import (
+    Actor,
+    Description,
+    PanelTable,
+    Peer,
+    Scene,
+    Script,
+    expect,
+)
+from p2pkit.protocols.hyparview.description import views
+from p2pkit.protocols.scripts import (
+    reach,
+)
+from p2pkit.systems.streaming.protocol.node import Stream
+from p2pkit.systems.streaming.protocol.playback import Buffered
+
+SEGMENT_BYTES = 16_000
+"""Size of one second of the sample stream."""
+
+
+def send_segment(node: Actor, kilobytes: int = SEGMENT_BYTES // 1000) -> Script:
+    """Send one more second of video from the source; this node if there is none."""
+    stage, nodes = node.stage, node.stage.alive
+    expect(0 < kilobytes <= 1000, f"a segment has 1 to 1000 kB, not {kilobytes}")
+    are_sources = yield [one.apply(_is_source) for one in nodes]
+    source = nodes[are_sources.index(True)] if any(are_sources) else node
+    number = yield source.publish(stage.rng.randbytes(1000 * kilobytes))
+
+    def reached() -> set[str]:
+        return {name for name, one in stage.events(Buffered) if one.number >= number}
+
+    viewers = [one for one in nodes if one.index != source.index]
+    said = yield from reach(stage, f"segment {number}", reached, viewers)
+    return f"{source} streams: {said} that watch."
+
+
+def _is_source(node: Stream) -> bool:
+    return bool(node.spreading.secret)
+
+
+def _tables(node: Stream) -> Iterator[PanelTable]:
+    it = node.spreading.playback
+    row = (it.needed, float(it.buffer_s), float(it.delay_s), it.stalls)
+    yield PanelTable(
+        "Playback", ("next segment", "buffer (s)", "delay (s)", "stalls"), [row]
+    )
+    lately_s = node.ctx.now() - node.config.patience_s
+    rows = (
+        (Peer(address), one.fed_s > lately_s, one.gave_s > lately_s)
+        for address, one in node.spreading.peers.items()
+    )
+    yield PanelTable(
+        "Chunk exchange", ("peer", "we send to it", "it sends to us"), rows
+    )
+    yield from views(node)
+
+
+DESCRIPTIONS = {
+    Stream: Description(
+        title="Live streaming",
+        summary="The source, n00, sends one segment a second; viewers exchange buffer "
+        "maps and pull the chunks they lack from each other before playback needs "
+        "them.",
+        hints=(
+            "Select a viewer to see its buffer and which peers send it chunks.",
+            "Partition the network: on the far side, buffers drain and viewers stall.",
+        ),
+        actions=(send_segment,),
+        scene=Scene(
+            lambda stage: send_segment(stage[0]),
+            concurrency=32,
+            nodes=12,
+            options={"active": 4},
+        ),
+        tables=_tables,
+        colors=("Chunk", "Pull", "Announce", "BufferMap"),
+        layout="circle",
+        service="p2pkit.systems.streaming.cli:prepare",
+    )
+}

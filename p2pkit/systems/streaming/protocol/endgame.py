@@ -1,0 +1,30 @@
+"""Endgame mode: near a deadline, request the missing chunks from several neighbors.
+
+What it shows: mesh and trees expect each chunk from one neighbor, and take seconds to
+time that one out: its buffer maps may still arrive while our request is stuck. Two such
+timeouts exceed a segment's deadline. So near the deadline a duplicate chunk is better
+than a late one.
+Source: BEP 3, which does the same for the last blocks of a file.
+Read next: ``node.py``.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from p2pkit.systems.streaming.protocol.buffer import indexes
+from p2pkit.systems.streaming.protocol.messages import WHOLE, Pull
+
+if TYPE_CHECKING:
+    from p2pkit.systems.streaming.protocol.node import Relay
+
+
+def ask_around(relay: Relay) -> None:
+    """Request each late chunk from one more holder: the one that delivered last."""
+    playback = relay.playback
+    for segment in filter(playback.is_late, relay.buffer.since(playback.needed)):
+        for index in indexes(WHOLE & ~segment.mask):
+            pull = Pull(segment.number, index)
+            holders = [x for x in relay.peers.values() if x.has(pull.number, index)]
+            if others := [one for one in holders if pull not in one.pulled]:
+                relay.pull(max(others, key=lambda one: one.gave_s), pull)

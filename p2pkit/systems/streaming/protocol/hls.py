@@ -1,0 +1,212 @@
+"""HLS playlists: parsing the camera's, and generating the player's.
+
+What it shows: live video on the web is a text file that lists the last few segments and
+is polled. No line of the camera's playlist reaches a viewer: each node generates its
+own, so no peer can redirect a player to another host or give it a wrong time.
+Source: RFC 8216 (HTTP Live Streaming), sections 4 and 6.2.2.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from contextlib import suppress
+
+from msgspec import Struct
+
+from p2pkit.core import LocalProtocolError
+from p2pkit.systems.streaming.protocol.buffer import Segment, digest
+from p2pkit.systems.streaming.protocol.messages import WINDOW
+
+LISTED = 6
+"""Minimum segments in a player's playlist; some older ones can still be fetched."""
+
+MAX_SLOTS = 128
+
+AUDIO_CODECS = ("mp4a", "ac-3", "ec-3", "opus", "flac", "alac")
+
+
+class Part(Struct, frozen=True):
+    """A file, or `length` bytes of it."""
+
+    uri: str
+    length: int | None = None
+    offset: int = 0
+
+
+class Item(Struct):
+    """One segment entry in a camera's playlist."""
+
+    media: Part = Part("")
+    init: Part | None = None
+    duration_s: float = 0.0
+    date: str = ""
+    follows_gap: bool = False
+
+
+class Playlist(Struct):
+    """A parsed camera playlist; a master playlist has only `variants`.
+
+    Variants with video come first. `separate` has the types of renditions, such as
+    ``audio``, that have their own playlists.
+    """
+
+    first: int = 0
+    items: list[Item] = []
+    variants: list[str] = []
+    separate: dict[str, str] = {}  # by URI
+    target_s: float = 0.0
+    has_ended: bool = False
+
+
+def parse(text: str) -> Playlist:
+    r"""Parse a playlist, or raise `LocalProtocolError`.
+
+    Examples
+    --------
+    >>> parse("#EXTM3U\n#EXTINF:1.5,\na.ts").items[0].duration_s
+    1.5
+    """
+    if not text.lstrip().startswith("#EXTM3U"):
+        raise LocalProtocolError("is no HLS playlist, which begins with #EXTM3U")
+    found, item, span, end, is_master = Playlist(), Item(), "", 0, False
+    is_audio, audio_only = False, list[str]()
+    for line in filter(None, map(str.strip, text.splitlines())):
+        tag, _, value = line.partition(":")
+        match tag:
+            case "#EXTINF":
+                item.duration_s = _seconds(value.partition(",")[0])
+            case "#EXT-X-TARGETDURATION":
+                found.target_s = _seconds(value)
+            case "#EXT-X-MEDIA-SEQUENCE" if re.fullmatch(r" *[0-9]{1,20}", value):
+                found.first = int(value)
+            case "#EXT-X-BYTERANGE":
+                span = value
+            case "#EXT-X-MAP":
+                said = dict(re.findall(r'(URI|BYTERANGE)="([^"]*)"', value))
+                item.init = _part(said.get("URI", ""), said.get("BYTERANGE", ""), 0)
+            case "#EXT-X-DISCONTINUITY":
+                item.follows_gap = True
+            case "#EXT-X-PROGRAM-DATE-TIME":
+                item.date = value
+            case "#EXT-X-KEY" if "METHOD=NONE" not in value:
+                raise LocalProtocolError("is encrypted, and keys are not fetched")
+            case "#EXT-X-STREAM-INF":
+                is_master = True
+                codecs = re.search(r'CODECS="([^"]*)"', value.replace(" ", ""))
+                named = codecs[1].lower().split(",") if codecs else [""]
+                is_audio = all(one.startswith(AUDIO_CODECS) for one in named)
+            case "#EXT-X-MEDIA":
+                kind, uri = (
+                    re.search(x, value) for x in (r"TYPE=(\w+)", 'URI="(.*?)"')
+                )
+                if kind and uri:
+                    found.separate[uri[1]] = kind[1].lower()
+            case "#EXT-X-ENDLIST":
+                found.has_ended = True
+            case _ if line[0] != "#" and is_master:
+                (audio_only if is_audio else found.variants).append(line)
+            case _ if line[0] != "#":
+                item.media = _part(line, span, end)
+                found.items.append(item)
+                end = item.media.offset + (item.media.length or 0)
+                item, span = Item(init=item.init), ""
+    found.variants += audio_only
+    found.variants.sort(key=found.separate.__contains__)
+    return found
+
+
+def _seconds(text: str) -> float:
+    with suppress(ValueError):
+        return float(text)
+    return 0.0
+
+
+def _part(uri: str, span: str, after: int) -> Part:
+    found = re.fullmatch(r"([0-9]{1,18})(?:@([0-9]{1,18}))?", span)
+    return Part(uri, int(found[1]), int(found[2] or after)) if found else Part(uri)
+
+
+class Slot(Struct, frozen=True):
+    """A segment in a player's playlist, where sequence numbers are consecutive."""
+
+    sequence: int
+    gaps: int  # discontinuities before it
+    name: str
+    init_name: str
+    segment: Segment
+
+
+class Reel:
+    """The sliding window of segments that a node serves to its player.
+
+    The target duration must not change, and a playlist must last three times as long
+    (RFC 8216, 6.2.1 and 6.2.2). It is fixed when a stream's first playlist is written.
+    """
+
+    def __init__(self) -> None:
+        self.slots: deque[Slot] = deque(maxlen=MAX_SLOTS)
+        self.has_ended = False
+        self._target_s, self._is_fixed = 1, False
+
+    def add(self, segment: Segment, target_s: int = 0) -> None:
+        """Append a segment; `target_s` is the camera's target duration, if known."""
+        header, sequence, gaps = segment.header, 0, 0
+        if self.slots:
+            last = self.slots[-1]
+            follows = segment.show, segment.number - 1
+            is_next = follows == (last.segment.show, last.segment.number)
+            sequence = last.sequence + 1
+            gaps = last.gaps + (header.follows_gap or not is_next)
+            self._is_fixed &= segment.show == last.segment.show
+        if header.size:
+            if self.has_ended:
+                self.slots.clear()
+                self._target_s, self._is_fixed = 1, False
+            if not self._is_fixed:
+                rounded_s = int(header.duration_s + 0.5)
+                self._target_s = max(self._target_s, target_s, rounded_s)
+            names = f"{sequence}.ts", ""
+            if header.init_bytes:
+                init = b"".join(segment.chunks)[: header.init_bytes]
+                names = f"{sequence}.m4s", f"{digest(init).hex()}.mp4"
+            self.slots.append(Slot(sequence, gaps, *names, segment))
+            while len(self.slots) > max(WINDOW, 2 * len(self._listed())):
+                self.slots.popleft()
+        self.has_ended = not header.size
+
+    def _listed(self) -> list[Slot]:
+        found, lasts_s = list[Slot](), 0.0
+        for slot in reversed(self.slots):
+            if len(found) >= LISTED and lasts_s >= 3 * self._target_s:
+                break
+            found.append(slot)
+            lasts_s += slot.segment.header.duration_s
+        return found[::-1]
+
+    def playlist(self) -> str:
+        """Return the playlist text; requires at least one segment."""
+        slots, self._is_fixed = self._listed(), True
+        gaps, init_name = slots[0].gaps, ""
+        lines = [
+            "#EXTM3U",
+            "#EXT-X-VERSION:6",
+            f"#EXT-X-TARGETDURATION:{self._target_s}",
+            f"#EXT-X-MEDIA-SEQUENCE:{slots[0].sequence}",
+            f"#EXT-X-DISCONTINUITY-SEQUENCE:{gaps}",
+        ]
+        for one in slots:
+            if one.gaps != gaps:
+                lines.append("#EXT-X-DISCONTINUITY")
+            if one.init_name not in ("", init_name):
+                lines.append(f'#EXT-X-MAP:URI="{one.init_name}"')
+            lines += f"#EXTINF:{one.segment.header.duration_s:.6f},", one.name
+            gaps, init_name = one.gaps, one.init_name
+        return "\n".join([*lines, "#EXT-X-ENDLIST\n" if self.has_ended else ""])
+
+    def file(self, name: str) -> bytes | None:
+        for one in self.slots:
+            if name in (one.name, one.init_name):
+                data, at = b"".join(one.segment.chunks), one.segment.header.init_bytes
+                return data[at:] if name == one.name else data[:at]
+        return None

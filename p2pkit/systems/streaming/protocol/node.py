@@ -1,0 +1,431 @@
+"""A source or viewer: the logic shared by mesh and trees, on a HyParView overlay.
+
+The overlay provides neighbors and replaces failed ones. Headers are flooded over it;
+chunks travel as ``mesh.py`` or ``trees.py`` decides, limited by the upload rate.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+from functools import partial
+from hashlib import sha256
+from math import inf
+from typing import Any
+
+from p2pkit.core import (
+    Address,
+    Contact,
+    Context,
+    Edge,
+    Event,
+    LocalProtocolError,
+    Recent,
+    RemoteProtocolError,
+    Timer,
+)
+from p2pkit.core.libraries import public_key
+from p2pkit.protocols.hyparview import HyParView
+from p2pkit.systems.streaming.protocol import messages as m
+from p2pkit.systems.streaming.protocol.buffer import (
+    Buffer,
+    Segment,
+    cut,
+    digest,
+    is_authentic,
+    signed,
+)
+from p2pkit.systems.streaming.protocol.endgame import ask_around
+from p2pkit.systems.streaming.protocol.mesh import Mesh
+from p2pkit.systems.streaming.protocol.messages import StreamConfig
+from p2pkit.systems.streaming.protocol.playback import Playback
+from p2pkit.systems.streaming.protocol.source import MeshSource, TreeSource
+from p2pkit.systems.streaming.protocol.trees import Trees
+
+FAST_LINE = 12_500_000
+"""Upload rate in bytes per second of a node with no `upload` setting."""
+
+FAIR_SHARE = 1.5
+"""Copies of the stream that a node with no `upload` setting forwards in trees."""
+
+BURST_S = 0.005
+"""How far ahead of its rate limit the uplink sends, since timers are inexact."""
+
+HUNG = 8
+"""A neighbor that is silent for this many times `patience_s` is evicted."""
+
+NO_BRANCHES = m.Branches((), 0, 0, 0)
+
+
+class Published(Event, frozen=True):
+    """The source published a segment; `sent_bytes` is its upload up to then."""
+
+    number: int
+    size_bytes: int
+    sent_bytes: int
+
+
+class ChunkRefused(Event, frozen=True):
+    """A neighbor sent data that the source did not sign, and is now banned."""
+
+    sender: Address
+    number: int
+
+
+class Peer:
+    """A neighbor in the stream, with its latest buffer map."""
+
+    def __init__(self, ctx: Context, address: Address, theirs: m.BufferMap) -> None:
+        self.ctx, self.address, self.map = ctx, address, theirs
+        self.met_s, self._rested_s = ctx.now(), -inf
+        self.fed_s = self.gave_s = -inf  # last chunk sent to it; received from it
+        self.credit = 0  # outstanding requests allowed beyond the initial depth
+        self.pushed = Recent[int, int](m.WINDOW)  # masks, by segment
+        self.pulled = Recent[m.Pull, None](m.WINDOW * m.CHUNKS)  # and not rejected
+
+    @property
+    def branches(self) -> m.Branches:
+        return self.map.branches or NO_BRANCHES
+
+    @property
+    def is_root(self) -> bool:
+        return 1 in map(len, self.branches.routes)
+
+    def has(self, number: int, index: int) -> bool:
+        return bool(self.map.mask(number) >> index & 1)
+
+    def route(self, stripe: int) -> m.Route:
+        routes = self.branches.routes
+        return routes[stripe] if stripe < len(routes) else ()
+
+    def rest(self, seconds: float) -> None:
+        """Back off: request nothing from this peer for `seconds`."""
+        self._rested_s = self.ctx.now() + seconds
+
+    @property
+    def rest_s(self) -> float:
+        return self._rested_s - self.ctx.now()
+
+    @property
+    def is_resting(self) -> bool:
+        return self.rest_s > 0
+
+
+class Uplink:
+    """A rate-limited chunk queue; in the socket, chunks would delay buffer maps."""
+
+    def __init__(self, relay: Relay) -> None:
+        self.relay, self.ctx = relay, relay.ctx
+        self.rate = relay.config.upload or FAST_LINE
+        self.queue: deque[tuple[Peer, m.Chunk]] = deque(maxlen=4 * m.WINDOW * m.CHUNKS)
+        self.sent_bytes, self._free_s = 0, 0.0
+
+    @property
+    def is_idle(self) -> bool:
+        return not self.queue
+
+    @property
+    def wait_s(self) -> float:
+        return sum(len(chunk.data) for _, chunk in self.queue) / self.rate
+
+    def send(self, peer: Peer, chunk: m.Chunk) -> None:
+        self.queue.append((peer, chunk))
+        if len(self.queue) == 1:
+            self._drain()
+
+    def charge(self, size: int) -> None:
+        self._free_s = max(self._free_s, self.ctx.now()) + size / self.rate
+
+    def _drain(self) -> None:
+        now_s = self.ctx.now()
+        while self.queue and self._free_s <= now_s + BURST_S:
+            peer, chunk = self.queue.popleft()
+            is_there = peer.address in self.relay.peers
+            if is_there and peer.map.lacking(chunk.number) >> chunk.index & 1:
+                self.charge(len(chunk.data))
+                self.sent_bytes, peer.fed_s = self.sent_bytes + len(chunk.data), now_s
+                self.relay.send(peer.address, chunk)
+        if self.queue:
+            self.ctx.after(self._free_s - now_s, self._drain)
+
+
+class Relay:
+    """One node's streaming state: peers, buffer, uplink and playback."""
+
+    def __init__(self, node: Stream) -> None:
+        self.node, self.ctx, self.config = node, node.ctx, node.config
+        self.key = self.secret = b""
+        self.peers: dict[Address, Peer] = {}  # the neighbors that are not silent
+        self.buffer, self.uplink = Buffer(), Uplink(self)
+        self.playback = Playback(self.ctx, self.config, self.buffer)
+        self.way: Mesh | Trees = Mesh(self)
+        self.liars, self._past_shows = Recent[Address, None](64), deque[bytes](maxlen=8)
+        self._heard_s: dict[Address, float] = {}  # of all neighbors
+        self._silent: dict[Address, m.BufferMap] = {}  # their last buffer maps
+        self._told: dict[Address, tuple[object, float]] = {}  # last map sent, and when
+        self._timer: Timer | None = None
+
+    def publish(
+        self,
+        data: bytes,
+        duration_s: float = 1.0,
+        init_bytes: int = 0,
+        follows_gap: bool = False,
+        target_s: int = 0,
+    ) -> bytes:
+        """Sign a segment and distribute it; return the signature."""
+        if len(data) > m.MAX_SEGMENT_BYTES or not 0 < duration_s <= m.MAX_SEGMENT_S:
+            reason = (
+                f"a segment has at most {m.MAX_SEGMENT_BYTES:,} bytes and lasts from "
+                f"0 to {m.MAX_SEGMENT_S:g} s, not {len(data):,} and {duration_s:g}"
+            )
+            raise LocalProtocolError(reason)
+        if not self.secret:  # add the time: a restarted node draws the same numbers
+            drawn = f"{self.ctx.rng.getrandbits(256)}/{self.ctx.now()}"
+            self.go_live(sha256(drawn.encode()).digest())
+        chunks, number = cut(data), self.buffer.newest + 1
+        stripes = self.way.stripes if isinstance(self.way, Trees) else 0
+        header = m.Header(
+            self.key, number, float(duration_s), len(data),
+            b"".join(map(digest, chunks)), stripes, init_bytes, follows_gap, target_s,
+        )  # fmt: skip
+        segment = self._add(signed(header, self.secret), None)
+        segment.chunks, segment.mask = chunks, m.WHOLE
+        self.ctx.emit(Published(number, len(data), self.uplink.sent_bytes))
+        self.playback.needed = number + 1
+        self.playback.on_segment(segment)
+        self._on_round()
+        return segment.signature
+
+    def go_live(self, secret: bytes) -> None:
+        if len(secret) != 32:
+            raise LocalProtocolError("a source's secret is 32 bytes: draw so many")
+        if secret == self.secret:
+            return  # renumbered segments would look forged
+        self.secret, is_mesh = secret, self.config.way == "mesh"
+        way = MeshSource(self) if is_mesh else TreeSource(self, self.config.stripes)
+        self._begin(public_key(secret), 0, way)
+
+    def copies(self, index: int) -> int:
+        """Return the copies of a chunk or stripe, rounded to average `copies`."""
+        return int((index + 1) * self.config.copies) - int(index * self.config.copies)
+
+    def capacity(self) -> float:
+        """Return how many copies of the stream our upload can carry."""
+        if self.config.upload is None:
+            return FAIR_SHARE
+        headers = [one.header for one in self.buffer.values()]
+        seconds = sum(one.duration_s for one in headers)
+        return self.uplink.rate * seconds / max(1, sum(one.size for one in headers))
+
+    def send(self, peer: Address, message: Any) -> None:
+        """Send immediately; control messages also count against an upload limit."""
+        if self.config.upload and not isinstance(message, m.Chunk):
+            self.uplink.charge(len(m.CODEC.encode(message)))
+        self.node.links.send(peer, message)
+
+    def pull(self, peer: Peer, pull: m.Pull) -> None:
+        peer.pulled.put(pull, None)
+        self.send(peer.address, pull)
+
+    def silent_s(self, peer: Address) -> float:
+        return self.ctx.now() - self._heard_s.get(peer, -inf)
+
+    def receive(self, sender: Address, message: Any) -> None:
+        if sender in self.liars:
+            raise RemoteProtocolError("has lied before")
+        self._heard_s[sender] = self.ctx.now()
+        if sender in self._silent:  # it was only delayed
+            self._meet(sender, self._silent.pop(sender))
+        match message, self.peers.get(sender):
+            case m.BufferMap(), peer:
+                peer = peer or self._meet(sender, message)
+                peer.map = message
+                self.way.on_map(peer)
+            case m.Announce(), _:
+                self._on_announce(sender, message)
+            case m.Chunk(), Peer() as giver:
+                self._on_chunk(giver, message)
+            case m.Pull(), Peer() as asker:
+                self._on_pull(asker, message)
+            case m.Pull(number, index), None:
+                self.send(sender, m.Busy(number, index))
+            case m.Busy(number, index), Peer() as busy:
+                self._on_busy(busy, m.Pull(number, index))
+
+    def on_up(self, peer: Address) -> None:
+        self._heard_s[peer] = self.ctx.now()
+        if self._timer is None:
+            delay_s = self.config.round_s * self.ctx.rng.random()
+            self._timer = self.ctx.after(delay_s, self._on_round)
+
+    def on_down(self, peer: Address) -> None:
+        for table in (self.peers, self._silent, self._heard_s, self._told):
+            table.pop(peer, None)
+
+    def stop(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _meet(self, address: Address, theirs: m.BufferMap) -> Peer:
+        """Add a peer, and announce the segments that it can still use."""
+        self.peers[address] = Peer(self.ctx, address, theirs)
+        first = theirs.needed if theirs.masks else self.buffer.newest + 1 - m.BACKLOG
+        for segment in self.buffer.since(first):
+            self.send(address, segment.announce(self.ctx.now()))
+        return self.peers[address]
+
+    def _on_announce(self, sender: Address, news: m.Announce) -> None:
+        header, buffer = news.header, self.buffer
+        if header.key != self.key:
+            if not self._may_follow(header.key):
+                raise RemoteProtocolError("another show")
+        elif header.number in buffer or header.number < buffer.window.start:
+            return
+        if not is_authentic(news):
+            self._refuse(sender, header.number)
+            return
+        if header.key != self.key:
+            way = Trees(self, header.stripes) if header.stripes else Mesh(self)
+            self._begin(header.key, header.number, way)
+        self._add(news, sender)
+
+    def _may_follow(self, key: bytes) -> bool:
+        if self.secret or key in self._past_shows:
+            return False
+        if self.config.key:
+            return key == bytes.fromhex(self.config.key)
+        last = self.buffer.get(self.buffer.newest)
+        if last is None or not last.header.size:
+            return True
+        return self.ctx.now() > last.heard_s + m.BACKLOG * last.header.duration_s
+
+    def _begin(self, key: bytes, number: int, way: Mesh | Trees) -> None:
+        self._past_shows.append(self.key)
+        self.key, self.way = key, way
+        self.buffer.clear()
+        self.buffer.newest = -1
+        self.playback.needed, self.playback.empty_s = number, None
+        for peer in self.peers.values():
+            peer.pushed.clear()
+            peer.pulled.clear()
+
+    def _add(self, news: m.Announce, sender: Address | None) -> Segment:
+        segment = Segment(news, self.ctx.now())
+        self.buffer.add(segment)
+        for peer in self.peers:
+            if peer != sender:
+                self.send(peer, news)
+        return segment
+
+    def _on_pull(self, peer: Peer, pull: m.Pull) -> None:
+        segment = self.buffer.get(pull.number)
+        has_time = self.uplink.wait_s < self.config.round_s
+        if segment is not None and segment.mask >> pull.index & 1 and has_time:
+            self.uplink.send(peer, segment.chunk(pull.index))
+        else:
+            self.send(peer.address, m.Busy(pull.number, pull.index))
+
+    def _on_busy(self, peer: Peer, pull: m.Pull) -> None:
+        peer.pulled.pop(pull, None)
+        if isinstance(self.way, Mesh):
+            self.way.on_busy(peer, pull)
+
+    def _on_chunk(self, peer: Peer, chunk: m.Chunk) -> None:
+        segment = self.buffer.get(chunk.number)
+        if segment is None or segment.show != chunk.show:
+            return
+        if not self.buffer.is_right(chunk):
+            self._refuse(peer.address, chunk.number)
+        elif not segment.mask >> chunk.index & 1:
+            peer.gave_s = self.ctx.now()
+            segment.put(chunk.index, chunk.data)
+            if segment.mask == m.WHOLE:
+                self.playback.advance()
+            self.way.on_chunk(peer, segment, chunk.index)
+
+    def _refuse(self, sender: Address, number: int) -> None:
+        self.ctx.emit(ChunkRefused(sender, number))
+        self.liars.put(sender, None)
+        self.node.repair.on_failure(sender)
+
+    def _on_round(self) -> None:
+        self.stop()
+        self._timer = self.ctx.after(self.config.round_s, self._on_round)
+        self._drop_silent()
+        self.playback.advance()
+        ask_around(self)
+        self.way.on_round()
+        self._send_maps()
+
+    def _drop_silent(self) -> None:
+        for peer in list(self._heard_s):
+            silent_s = self.silent_s(peer)
+            if silent_s > HUNG * self.config.patience_s:
+                self.node.repair.on_failure(peer)
+            elif silent_s > self.config.patience_s and peer in self.peers:
+                self._silent[peer] = self.peers.pop(peer).map
+
+    def _map(self) -> m.BufferMap:
+        first = self.buffer.window.start
+        return m.BufferMap(first, self.buffer.masks(), self.playback.needed)
+
+    def _send_maps(self) -> None:
+        """Send each neighbor our buffer map if it changed, or as a keepalive."""
+        ours, now_s = self._map(), self.ctx.now()
+        for peer in self._heard_s:
+            shown = self.way.shown(peer, ours)
+            news, (told, at_s) = shown.branches or shown, self._told.get(peer, (0, 0))
+            if news != told or now_s > at_s + self.config.patience_s / 3:
+                self._told[peer] = news, now_s
+                self.send(peer, shown)
+
+
+class Stream(HyParView):
+    """A node of a live stream: a viewer, or the source once it publishes."""
+
+    codec = m.CODEC
+    Config = StreamConfig
+    Spreading = Relay
+
+    config: StreamConfig
+    spreading: Relay
+
+    def go_live(self, secret: bytes) -> str:
+        """Become a source that signs with 32 secret bytes; return its public key."""
+        self.spreading.go_live(secret)
+        return self.spreading.key.hex()
+
+    def publish(self, data: bytes, duration_s: float = 1.0) -> int:
+        """Publish a segment and return its number; empty bytes end the stream."""
+        self.spreading.publish(data, duration_s)
+        return self.spreading.buffer.newest
+
+    def film(self, seconds: int = 60, rate: int = 16_000) -> None:
+        """Publish a test stream: a segment of `rate` random bytes each second."""
+        self.publish(self.ctx.rng.randbytes(rate if seconds > 0 else 0))
+        if seconds > 0:
+            self.ctx.after(1.0, partial(self.film, seconds - 1, rate))
+
+    def neighbors(self) -> Iterator[Edge]:
+        """Yield the neighbors; those recently sent a chunk have kind ``feeds``."""
+        lately_s = self.ctx.now() - self.config.patience_s
+        for address in self.views.active:
+            peer = self.spreading.peers.get(address)
+            if peer and peer.fed_s > lately_s:
+                yield Edge("feeds", Contact(0, address))
+            elif not peer or peer.gave_s <= lately_s:  # else the edge is the peer's
+                yield Edge("active", Contact(0, address))
+
+    def inspect(self) -> dict[str, Any]:
+        """Return the views, the bytes sent and the playback state."""
+        relay, playback = self.spreading, self.spreading.playback
+        role = "stalled" if playback.is_stalled else "viewer"
+        bars = {"buffer": playback.buffer_s, "delay": playback.delay_s}
+        return super().inspect() | {
+            "role": "source" if relay.secret else role,
+            "bars": {name: round(seconds, 1) for name, seconds in bars.items()},
+            "needed": playback.needed,
+            "stalls": playback.stalls,
+            "sent_bytes": relay.uplink.sent_bytes,
+        }

@@ -1,0 +1,97 @@
+"""Playback: segments go to the player in order, each with a deadline.
+
+What it shows: a download may be late, a live stream may not. The buffer drains in real
+time and is filled a segment at a time. When it is empty the viewer stalls, and lags
+that much further behind from then on. A segment that misses its deadline is skipped, so
+that playback continues.
+Source: RFC 8216 (HTTP Live Streaming), section 6.3.3. The playhead here is a model: a
+real player keeps its own buffer.
+Read next: ``mesh.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from p2pkit.core import Context, Event
+from p2pkit.systems.streaming.protocol.buffer import Buffer, Segment
+from p2pkit.systems.streaming.protocol.messages import WHOLE, WINDOW, StreamConfig
+
+
+class Buffered(Event, frozen=True):
+    """A segment is complete; it plays after the `buffer_s` seconds ahead of it."""
+
+    number: int
+    buffer_s: float
+    duration_s: float
+
+
+class Stalled(Event, frozen=True):
+    """Playback stalled: this segment is due but incomplete."""
+
+    number: int
+
+
+class Skipped(Event, frozen=True):
+    """`count` segments, starting at `number`, missed their deadline."""
+
+    number: int
+    count: int
+
+
+class Playback:
+    """The playhead of one node; `on_segment` is called with each segment to play."""
+
+    def __init__(self, ctx: Context, config: StreamConfig, buffer: Buffer) -> None:
+        self.ctx, self.config, self.buffer = ctx, config, buffer
+        self.on_segment: Callable[[Segment], None] = lambda _: None
+        self.needed = 0  # the first segment not yet given to the player
+        self.empty_s: float | None = None  # buffer underrun time; None unless playing
+        self.delay_s = 0.0  # how far it is behind the source
+        self.stalls, self.is_stalled = 0, False
+
+    @property
+    def buffer_s(self) -> float:
+        """Seconds of playback left in the buffer."""
+        return 0.0 if self.empty_s is None else max(0.0, self.empty_s - self.ctx.now())
+
+    def advance(self) -> None:
+        """Play complete segments, skip overdue ones, and detect stalls."""
+        if self.empty_s is not None and not self.buffer_s and not self.is_stalled:
+            self.stalls, self.is_stalled = self.stalls + 1, True
+            self.ctx.emit(Stalled(self.needed))
+        self._skip_to(self.buffer.window.start)
+        for segment in self.buffer.since(self.needed):
+            if self._is_overdue(segment):
+                self._skip_to(segment.number + (segment.mask != WHOLE))
+            if segment.number == self.needed and segment.mask == WHOLE:
+                self._play(segment)
+
+    def is_late(self, segment: Segment) -> bool:
+        """Return whether one more request timeout would miss the deadline."""
+        return self._left_s(segment) < self.config.patience_s
+
+    def _is_overdue(self, segment: Segment) -> bool:
+        return self._left_s(segment) < 0
+
+    def _left_s(self, segment: Segment) -> float:
+        allowed_s = segment.header.duration_s + self.config.deadline_s
+        return segment.heard_s + allowed_s - self.ctx.now()
+
+    def _skip_to(self, number: int) -> None:
+        if number > self.needed:
+            self.ctx.emit(Skipped(self.needed, number - self.needed))
+            self.needed = number
+
+    def _play(self, segment: Segment) -> None:
+        now_s, duration_s = self.ctx.now(), segment.header.duration_s
+        # Bounded, since a slow clock would let the delay grow indefinitely.
+        wait_s = min(self.buffer_s, self.config.buffer_s + WINDOW * duration_s)
+        if self.empty_s is None:
+            wait_s = self.config.buffer_s
+        self.needed, self.is_stalled, self.empty_s = segment.number + 1, False, None
+        if segment.header.size:
+            self.empty_s = now_s + wait_s + duration_s
+            self.delay_s = now_s + wait_s - segment.born_s
+            self.ctx.emit(Buffered(segment.number, wait_s, duration_s))
+        self.on_segment(segment)

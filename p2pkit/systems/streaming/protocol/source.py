@@ -1,0 +1,114 @@
+"""The source: it sends each chunk once, and again only if it fails to spread.
+
+What it shows: a source that advertised everything would be asked by all its neighbors.
+So it advertises a different part to each, and they get the rest from each other. Their
+buffer maps show when a part is stuck at a peer that forwards nothing.
+Source: BEP 16, super-seeding, which does the same for a file.
+Read next: ``endgame.py``.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from p2pkit.core import Address, Recent
+from p2pkit.systems.streaming.protocol.mesh import Mesh
+from p2pkit.systems.streaming.protocol.messages import (
+    CHUNKS,
+    WINDOW,
+    Branches,
+    BufferMap,
+)
+from p2pkit.systems.streaming.protocol.trees import REST, Trees
+
+if TYPE_CHECKING:
+    from p2pkit.systems.streaming.protocol.node import Peer, Relay
+
+
+class MeshSource(Mesh):
+    """The source in a mesh, which offers each neighbor different chunks."""
+
+    def __init__(self, relay: Relay) -> None:
+        super().__init__(relay)
+        self.offers = Recent[int, dict[Address, int]](WINDOW)  # masks, by segment
+        self.offered_s = Recent[tuple[int, int], float](WINDOW * CHUNKS)
+
+    def on_round(self) -> None:
+        """Offer chunks that no neighbor has, and re-offer those that are stuck."""
+        relay, now_s, peers = self.relay, self.ctx.now(), list(self.peers.values())
+        patience_s = relay.config.patience_s
+        for segment in relay.buffer.since(
+            min((x.map.needed for x in peers), default=0)
+        ):
+            number, taken, offered = segment.number, 0, 0
+            self.offers.put(number, self.offers.get(number, {}))
+            for one in peers:
+                taken |= one.map.mask(number)
+                offered |= self.offers[number].get(one.address, 0)
+            settled = [one for one in peers if now_s > one.met_s + patience_s]
+            # Near the deadline serve all: some may have no other neighbor.
+            is_late = relay.playback.is_late(segment)
+            for index in range(CHUNKS):
+                age_s = now_s - self.offered_s.get((number, index), 0.0)
+                wait_s = patience_s if taken >> index & 1 else self.answer_s
+                if not (taken | offered) >> index & 1:
+                    for _ in range(relay.copies(index)):
+                        self._offer(number, index, peers)
+                elif (is_late or age_s > wait_s) and relay.uplink.is_idle:
+                    self._offer(number, index, settled)
+
+    def _offer(self, number: int, index: int, peers: list[Peer]) -> None:
+        """Offer a chunk to the peer with the fewest offers from its segment."""
+        offers, bit = self.offers[number], 1 << index
+        lacking = [one.address for one in peers if one.map.lacking(number) & bit]
+        if fit := [one for one in lacking if not offers.get(one, 0) & bit]:
+            self.ctx.rng.shuffle(fit)
+            chosen = min(fit, key=lambda one: offers.get(one, 0).bit_count())
+            offers[chosen] = offers.get(chosen, 0) | bit
+            self.offered_s.put((number, index), self.ctx.now())
+
+    def shown(self, peer: Address, ours: BufferMap) -> BufferMap:
+        window = self.relay.buffer.window
+        masks = tuple(self.offers.get(one, {}).get(peer, 0) for one in window)
+        return BufferMap(ours.first, masks, ours.needed)
+
+
+class TreeSource(Trees):
+    """The root of all trees: its children in a tree are that stripe's heads."""
+
+    def __init__(self, relay: Relay, stripes: int) -> None:
+        super().__init__(relay, stripes)
+        self.heads: list[dict[Address, float]] = [{} for _ in range(stripes)]  # since
+
+    def on_round(self) -> None:
+        """Assign each stripe's heads evenly among the neighbors, and push to them."""
+        self._leave_idle_heads()
+        fit = [x for x, peer in self.peers.items() if not peer.is_resting] or self.peers
+        for stripe, heads in enumerate(self.heads):
+            least = min(map(self._load, fit), default=0)
+            for one in [x for x in heads if x not in fit or self._load(x) > least + 1]:
+                del heads[one]
+            others = sorted((one for one in fit if one not in heads), key=self._load)
+            for one in others[: self.relay.copies(stripe) - len(heads)]:
+                heads[one] = self.relay.ctx.now()
+        for peer in self.peers.values():
+            self.on_map(peer)
+
+    def _leave_idle_heads(self) -> None:
+        """Back off from heads whose stripe reached no other neighbor in time."""
+        patience_s = self.relay.config.patience_s
+        long_ago_s = self.relay.ctx.now() - patience_s
+        old = [x.number for x in self.relay.buffer.since(0) if x.heard_s < long_ago_s]
+        for stripe, heads in enumerate(self.heads if old else ()):
+            others = [peer for one, peer in self.peers.items() if one not in heads]
+            if others and all(x.map.lacking(old[-1]) >> stripe & 1 for x in others):
+                for one, since_s in heads.items():
+                    if since_s < long_ago_s and one in self.peers:
+                        self.peers[one].rest(REST * patience_s)
+
+    def _load(self, peer: Address) -> int:
+        return sum(peer in heads for heads in self.heads)
+
+    def shown(self, peer: Address, ours: BufferMap) -> BufferMap:
+        routes = tuple((self.name,) if peer in one else () for one in self.heads)
+        return BufferMap(ours.first, ours.masks, ours.needed, Branches(routes, 0, 0, 0))

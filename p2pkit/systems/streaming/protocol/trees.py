@@ -1,0 +1,127 @@
+"""Tree-push streaming: each stripe of the stream flows down its own tree.
+
+What it shows: a chunk is forwarded as soon as it arrives, so the delay is that of the
+links alone. But a node that fails cuts off all below it until its children notice. In
+one tree leaves upload nothing; with several, a leaf of one is a parent in another.
+Source: M. Castro et al., "SplitStream", SOSP 2003, for stripes; V. Venkataraman, K.
+Yoshida, P. Francis, "Chunkyspread", ICNP 2006, for trees among random neighbors.
+Differs: full routes replace Bloom filters against loops; children switch unprompted.
+Read next: ``source.py``.
+"""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING
+
+from p2pkit.core import Address
+from p2pkit.systems.streaming.protocol.buffer import Segment, indexes
+from p2pkit.systems.streaming.protocol.messages import (
+    MAX_DEPTH,
+    WHOLE,
+    Branches,
+    BufferMap,
+    Route,
+)
+
+if TYPE_CHECKING:
+    from p2pkit.systems.streaming.protocol.node import Peer, Relay
+
+OVERLOAD_HOPS = 8
+"""Cost, in hops, of each child beyond a parent's upload capacity."""
+
+IDLE_HOPS, REST = 1000, 10
+"""Cost of an idle parent (a last resort); its backoff, in units of `patience_s`."""
+
+MOVE_ODDS = 0.3
+"""Probability of switching parents per round; if all did, they would crowd again."""
+
+
+class Trees:
+    """A viewer's parents and children. Chunk i belongs to stripe i modulo `stripes`."""
+
+    def __init__(self, relay: Relay, stripes: int) -> None:
+        self.relay, self.peers, self.stripes = relay, relay.peers, stripes
+        self.name = relay.ctx.me.id & 0xFFFFFFFF
+        self.parents: list[Peer | None] = [None] * stripes
+        self.routes: tuple[Route, ...] = ((),) * stripes
+        self.slots = self.children = 0
+
+    def cost(self, peer: Peer | None, stripe: int) -> float:
+        """Return a candidate parent's cost, from its depth and its load."""
+        if peer is None or self.peers.get(peer.address) is not peer:
+            return inf
+        route, theirs = peer.route(stripe), peer.branches
+        if not 0 < len(route) < MAX_DEPTH or self.name in route:
+            return inf  # it is disconnected, or our own descendant
+        if len(route) == 1:
+            return -inf  # the source has chosen us
+        if peer.is_resting:
+            return IDLE_HOPS
+        load = theirs.children + (peer is not self.parents[stripe])
+        if load == 1 <= theirs.slots and self.stripes > 1:
+            return 0  # without us it would be a leaf in every tree
+        overload = max(0, load - theirs.slots)
+        return len(route) + 2 * load / (theirs.slots + 1) + OVERLOAD_HOPS * overload
+
+    def on_round(self) -> None:
+        """Replace lost parents, and occasionally switch to a cheaper one."""
+        rng = self.relay.ctx.rng
+        may_move = rng.random() < MOVE_ODDS
+        source = next((one for one in self.peers.values() if one.is_root), None)
+        self._leave_idle_parents()
+        for stripe in rng.sample(range(self.stripes), self.stripes):
+            now = self.cost(self.parents[stripe], stripe)
+            if now >= IDLE_HOPS or may_move or (source and source.route(stripe)):
+                costs = {one: self.cost(one, stripe) for one in self.peers.values()}
+                best = min(costs, key=costs.__getitem__, default=None)
+                if best is not None and costs[best] < now:
+                    self.parents[stripe], may_move = best, False
+                    best.gave_s = self.relay.ctx.now()
+                elif now == inf:
+                    self.parents[stripe] = None
+        self.routes = tuple(
+            (*parent.route(stripe), self.name) if parent else ()
+            for stripe, parent in enumerate(self.parents)
+        )
+        self.slots = int(self.stripes * self.relay.capacity())
+        self.children = sum(x.branches.wanted.bit_count() for x in self.peers.values())
+
+    def _leave_idle_parents(self) -> None:
+        """Back off from parents that have an overdue chunk but send nothing."""
+        patience_s = self.relay.config.patience_s
+        long_ago_s = self.relay.ctx.now() - patience_s
+        due = self.relay.buffer.get(self.relay.playback.needed)
+        if due and due.heard_s < long_ago_s:
+            for index in indexes(WHOLE & ~due.mask):
+                one = self.parents[index % self.stripes]
+                if one and one.gave_s < long_ago_s and one.has(due.number, index):
+                    one.rest(REST * patience_s)
+
+    def on_chunk(self, peer: Peer, segment: Segment, index: int) -> None:
+        for child in self.peers.values():
+            self.push(child, segment, index)
+
+    def on_map(self, peer: Peer) -> None:
+        """Push to a child the chunks that it is missing."""
+        if peer.branches.wanted:
+            for segment in self.relay.buffer.since(peer.map.needed):
+                for index in indexes(segment.mask & peer.map.lacking(segment.number)):
+                    self.push(peer, segment, index)
+
+    def push(self, child: Peer, segment: Segment, index: int) -> None:
+        """Send a chunk, once, to a neighbor that has asked for its stripe."""
+        pushed = child.pushed.get(segment.number, 0)
+        is_new = (child.map.lacking(segment.number) & ~pushed) >> index & 1
+        if is_new and self.is_child(child, index):
+            child.pushed.put(segment.number, pushed | 1 << index)
+            self.relay.uplink.send(child, segment.chunk(index))
+
+    def is_child(self, peer: Peer, index: int) -> bool:
+        return bool(peer.branches.wanted >> index % self.stripes & 1)
+
+    def shown(self, peer: Address, ours: BufferMap) -> BufferMap:
+        parents = enumerate(self.parents)
+        wanted = sum(1 << i for i, one in parents if one and one.address == peer)
+        branches = Branches(self.routes, self.children, self.slots, wanted)
+        return BufferMap(ours.first, ours.masks, ours.needed, branches)

@@ -1,0 +1,281 @@
+"""Live streaming I/O: read a camera's HLS files, and serve a player over HTTP."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from datetime import UTC, datetime
+from math import inf
+from pathlib import Path
+from urllib.parse import unquote
+
+from p2pkit.core import LocalProtocolError, brief
+from p2pkit.observe.inputs.tables import decoded
+from p2pkit.protocols.http import Request, Response
+from p2pkit.systems.streaming.protocol import Stream, hls
+from p2pkit.systems.streaming.protocol.buffer import Segment
+from p2pkit.systems.streaming.protocol.messages import (
+    BACKLOG,
+    MAX_SEGMENT_BYTES,
+    MAX_SEGMENT_S,
+)
+from p2pkit.systems.web import text
+
+LOOK_S = 0.1
+"""Interval between polls of the camera's playlist."""
+
+AGAIN_S = 60.0
+"""A warning is repeated only after its problem has been absent for this long."""
+
+CLOCK_OFF_S = 60.0
+MAX_PLAYLIST_BYTES = 4 << 20
+
+START_S = 30.0
+"""How long a player's first request waits for enough segments."""
+
+PAGE = b"""<!doctype html>
+<title>p2pkit live</title>
+<link rel="icon" href="data:,">
+<body style="margin: 0; background: black; color: white; font-family: sans-serif">
+<video src="live.m3u8" controls autoplay muted playsinline
+       style="display: block; width: 100vw; height: 100vh"></video>
+<script>
+const video = document.querySelector("video");
+video.onerror = () => setTimeout(() => video.load(), 1000);
+if (!video.canPlayType("application/vnd.apple.mpegurl"))
+  video.replaceWith(`This browser plays no HLS: give ${video.src} to ffplay or VLC.`);
+</script>
+"""
+
+
+class Trouble(LocalProtocolError):
+    """A problem with a camera's file; `kind` groups problems of the same type."""
+
+    def __init__(self, name: object, kind: str) -> None:
+        super().__init__(f"{brief(str(name))} {kind}")
+        self.kind = kind
+
+
+class Camera:
+    """Publishes the segments of a playlist on disk, no faster than real time.
+
+    `path`: the playlist or its folder. `warn`: called once per kind of problem.
+    """
+
+    def __init__(self, path: Path, node: Stream, warn: Callable[[str], None]) -> None:
+        self.path, self.relay, self._warn = path, node.spreading, warn
+        self.now = node.ctx.now
+        self.home = (path if path.is_dir() else path.parent).resolve()
+        self._next: int | None = None  # in the camera's numbering
+        self._due_s, self._duration_s, self._news_s = -inf, 1.0, self.now()
+        self._follows_gap = self._is_on_air = self._went_back = False
+        self._target_s = 0
+        self._told_s: dict[str, float] = {}
+        self._parsed: dict[Path, tuple[bytes, hls.Playlist]] = {}
+
+    async def run(self) -> None:
+        """Follow the playlist until cancelled."""
+        while True:
+            await self.look()
+            await asyncio.sleep(LOOK_S)
+
+    async def look(self) -> None:
+        """Publish the new segments that are due."""
+        try:
+            file, playlist = await asyncio.to_thread(self._find)
+        except Trouble as trouble:
+            self._tell(trouble, "this source waits for a playlist that it can use")
+            return
+        if not playlist.items:
+            return
+        self._next = self._place_in(playlist)
+        for item in playlist.items[self._next - playlist.first :]:
+            if self.now() < self._due_s:
+                return
+            self._next, self._news_s = self._next + 1, self.now()
+            await self._publish(file.parent, playlist, item)
+        if playlist.has_ended and self._is_on_air:
+            self._is_on_air = False
+            self.relay.publish(b"")
+        elif self._is_on_air and self.now() > self._news_s + 5 + 2 * self._duration_s:
+            stuck = Trouble(file, "gets no new segment")
+            self._tell(stuck, "check that the camera runs and makes key frames")
+
+    def _place_in(self, playlist: hls.Playlist) -> int:
+        """Return the next segment number; a live playlist starts near its end."""
+        first, end = playlist.first, playlist.first + len(playlist.items)
+        start = first if playlist.has_ended else max(first, end - BACKLOG)
+        if self._next is None:
+            return start
+        # A playlist that is shorter on only one poll may be partly written.
+        went_back, self._went_back = self._went_back, end < self._next
+        if went_back and self._went_back:
+            self._tell(Trouble(self.path, "has started anew"), "the show follows it")
+        elif self._next < first:
+            trouble = Trouble(self.path, "runs ahead of the clock")
+            self._tell(trouble, "segments are left out; give ffmpeg the option -re")
+        else:
+            return self._next
+        self._follows_gap = True
+        return start
+
+    async def _publish(
+        self, folder: Path, playlist: hls.Playlist, item: hls.Item
+    ) -> None:
+        try:
+            init, data = await asyncio.to_thread(self._load, folder, item)
+        except Trouble as trouble:
+            self._tell(trouble, "the show goes on without it")
+            self._follows_gap = True
+            return
+        self._take_times(playlist, item)
+        follows_gap, duration_s = (
+            self._follows_gap or item.follows_gap,
+            self._duration_s,
+        )
+        if not self._is_on_air:  # a wrong target duration must not delay players
+            stated_s = playlist.target_s if playlist.target_s > 0 else 0
+            longest_s = max(one.duration_s for one in playlist.items)
+            stated_s = min(MAX_SEGMENT_S, stated_s, 2 * max(duration_s, longest_s))
+            self._target_s = max(1, int(max(stated_s, duration_s) + 0.5))
+        elif int(duration_s + 0.5) > self._target_s:
+            late = Trouble(item.media.uri, "is longer than the target duration")
+            self._tell(late, "players may stall; make key frames at a fixed interval")
+        self.relay.publish(
+            init + data, duration_s, len(init), follows_gap, self._target_s
+        )
+        self._follows_gap, self._is_on_air = False, True
+        self._due_s = max(self._due_s, self.now() - BACKLOG * duration_s) + duration_s
+
+    def _take_times(self, playlist: hls.Playlist, item: hls.Item) -> None:
+        """Accept a segment's duration if plausible; warn if its date is off."""
+        longest_s = 2 * playlist.target_s if playlist.target_s > 0 else inf
+        if 0.01 <= item.duration_s <= min(longest_s, MAX_SEGMENT_S):
+            self._duration_s = item.duration_s
+        else:
+            trouble = Trouble(item.media.uri, "has a duration that cannot be right")
+            self._tell(trouble, f"it is taken to last {self._duration_s:g} s")
+        with suppress(ValueError, OverflowError):
+            off = datetime.fromisoformat(item.date).astimezone(UTC) - datetime.now(UTC)
+            if abs(off.total_seconds()) > CLOCK_OFF_S and not playlist.has_ended:
+                trouble = Trouble(item.media.uri, "is dated by a clock that is off")
+                self._tell(trouble, "viewers go by the order of segments alone")
+
+    def _find(self) -> tuple[Path, hls.Playlist]:
+        """Return the playlist, or a master playlist's first variant with video."""
+        file = self.path
+        if file.is_dir():
+            found = sorted(file.glob("*.[mM]3[uU]8"))
+            if not found:
+                raise Trouble(file, "has no .m3u8 file")
+            if len(found) > 1:
+                found = [one for one in found[:20] if self._is_master(one)] or found
+            if len(found) > 1:
+                trouble = Trouble(file, "has several playlists")
+                self._tell(trouble, f"{found[0].name} is sent unless you name another")
+            file = found[0]
+        playlist = self._playlist(file)
+        if playlist.variants:
+            chosen = playlist.variants[0]
+            others = {kind for uri, kind in playlist.separate.items() if uri != chosen}
+            if others:
+                trouble = Trouble(file, f"has separate {' and '.join(sorted(others))}")
+                self._tell(trouble, f"only {chosen} is sent; mux all tracks into it")
+            file = self._inside(file.parent, chosen)
+            playlist = self._playlist(file)
+        return file, playlist
+
+    def _is_master(self, file: Path) -> bool:
+        try:
+            return bool(self._playlist(file).variants)
+        except Trouble:  # reported later if this file is chosen
+            return False
+
+    def _playlist(self, file: Path) -> hls.Playlist:
+        data = _read(file, hls.Part(str(file)), MAX_PLAYLIST_BYTES)
+        if file not in self._parsed or self._parsed[file][0] != data:
+            if len(self._parsed) > 24:  # enough for one folder's playlists
+                self._parsed.clear()
+            try:
+                self._parsed[file] = data, hls.parse(decoded(data) or os.fsdecode(data))
+            except LocalProtocolError as error:
+                raise Trouble(file, str(error)) from error
+        return self._parsed[file][1]
+
+    def _load(self, folder: Path, item: hls.Item) -> tuple[bytes, bytes]:
+        def read(part: hls.Part, most: int) -> bytes:
+            return _read(self._inside(folder, part.uri), part, most)
+
+        init = read(item.init, MAX_SEGMENT_BYTES) if item.init else b""
+        return init, read(item.media, MAX_SEGMENT_BYTES - len(init))
+
+    def _inside(self, folder: Path, uri: str) -> Path:
+        """Resolve a playlist URI to a file, which must be in the source folder."""
+        if not re.match(r"[A-Za-z][A-Za-z0-9+.-]*://|//", uri):
+            is_plain = os.path.exists(folder / uri)  # ffmpeg does not quote names
+            name = uri if is_plain else unquote(uri.partition("?")[0])
+            with suppress(ValueError):
+                file = Path(os.path.realpath(folder / name))
+                if file.is_relative_to(self.home):
+                    return file
+        raise Trouble(uri, "is outside the source's folder, and is not fetched")
+
+    def _tell(self, trouble: Trouble, then: str) -> None:
+        if self.now() > self._told_s.get(trouble.kind, -inf) + AGAIN_S:
+            self._warn(f"{trouble}: {then}")
+        self._told_s[trouble.kind] = self.now()
+
+
+def _read(file: Path, part: hls.Part, most: int) -> bytes:
+    if not os.path.isfile(file):  # a pipe or a device may never end
+        raise Trouble(part.uri, "is missing, or is no regular file")
+    try:
+        with file.open("rb") as opened:
+            opened.seek(part.offset)
+            data = opened.read(min(part.length or file.stat().st_size, most + 1))
+    except OSError as error:
+        raise Trouble(part.uri, f"cannot be read ({error.strerror})") from error
+    if not 0 < len(data) <= most:
+        raise Trouble(
+            part.uri, f"is over {most / 2**20:.0f} MiB" if data else "is empty"
+        )
+    return data
+
+
+class Screen:
+    """Serves a player: the HTML page, the playlist and the segments."""
+
+    def __init__(self, node: Stream) -> None:
+        self.reel, self._is_ready = hls.Reel(), asyncio.Event()
+        node.spreading.playback.on_segment = self._on_segment
+
+    def _on_segment(self, segment: Segment) -> None:
+        self.reel.add(segment, segment.header.target_s)
+        if len(self.reel.slots) >= (1 if self.reel.has_ended else BACKLOG):
+            self._is_ready.set()
+        else:
+            self._is_ready.clear()
+
+    async def answer(self, request: Request) -> Response:
+        """Respond to a player's HTTP request."""
+        name = request.path.lstrip("/")
+        if name in ("", "index.html"):
+            return _fresh(PAGE, "text/html; charset=utf-8")
+        if name == "live.m3u8":
+            try:
+                await asyncio.wait_for(self._is_ready.wait(), START_S)
+            except TimeoutError:
+                return text(503, "no show has come yet: check that its source runs")
+            return _fresh(
+                self.reel.playlist().encode(), "application/vnd.apple.mpegurl"
+            )
+        if data := self.reel.file(name):
+            return _fresh(data, "video/mp2t" if name.endswith(".ts") else "video/mp4")
+        return text(404, "there is no such segment, or no longer: see /live.m3u8")
+
+
+def _fresh(body: bytes, kind: str) -> Response:
+    return Response(200, body, (("Content-Type", kind), ("Cache-Control", "no-store")))

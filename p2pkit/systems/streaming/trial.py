@@ -1,0 +1,69 @@
+"""The trial of live streaming and its seeded bugs, for `p2pkit.harness.zoo`."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Any
+
+from p2pkit.cluster.nemesis import Chaos
+from p2pkit.harness.safeguards import (
+    TakeOut,
+    check_each,
+    disable,
+)
+from p2pkit.harness.trial import Trial
+from p2pkit.observe.verdict import Verdict
+from p2pkit.systems.streaming.protocol import Buffered, Stream
+
+
+def _plays(run: Any) -> Verdict:
+    """Whether a show gets to all, though a viewer falls silent and another comes."""
+    run.kill(1)
+    run[0].film(8, 160)
+    run.advance(1.5)
+    run.pause(2)
+    run.restart(1)
+    run.advance(12)
+    got = Counter(one.node for one in run.trace if isinstance(one.event, Buffered))
+    viewers = [run[i].name for i in range(1, len(run)) if i != 2]
+    right = sum(got[one] >= 7 for one in viewers)  # who came late may lack the first
+    return Verdict(
+        "viewers get the show", right, len(viewers), f"They got {dict(got)}."
+    )
+
+
+def _forgets(run: Any) -> Verdict:
+    """Whether the viewer that fell silent in the show has lost its places."""
+    run.advance(15)
+    alive = [one for one in run.snapshot().nodes if one.state == "alive"]
+    found = {one.name: [edge.to.address for edge in one.edges] for one in alive}
+    return check_each(
+        "who hangs is let go", found, lambda one: run[2].address not in one
+    )
+
+
+WHOLE = {
+    "stream": Trial(
+        Stream,
+        {"inspect": None},
+        [_plays, _forgets],
+        nodes=5,
+        rate_hz=0.5,
+        lasts_s=4.0,
+        chaos=Chaos(kill=2, cut=1, lasts_s=3.0),
+        shuffle_s=1.0,
+        answer_s=0.5,
+    ),
+}
+WHOLE["stream-trees"] = WHOLE["stream"].of(Stream, way="trees")
+
+BUGS: dict[str, dict[str, TakeOut]] = {
+    "stream": {
+        "shows what it has": disable("spreading._send_maps"),
+        "waits for a late segment": disable("spreading.playback._is_overdue", bool),
+    },
+    "stream-trees": {
+        "asks around near a deadline": disable("spreading.playback.is_late"),
+        "notices a silent parent": disable("spreading._drop_silent"),
+    },
+}

@@ -1,0 +1,1 @@
+"""Software updates: signed packages that peers distribute for pip and apt."""

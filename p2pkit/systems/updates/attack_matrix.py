@@ -1,0 +1,51 @@
+"""The rows of software updates in the attack matrix: Sybil votes and rollback."""
+
+from __future__ import annotations
+
+from statistics import fmean
+
+from p2pkit.classroom.matrix.model import (
+    Arena,
+    Attack,
+    Outcome,
+    join_all,
+)
+from p2pkit.core.driver import seeded
+from p2pkit.core.libraries import public_key
+from p2pkit.systems.updates.experiments import replay
+from p2pkit.systems.updates.protocol import Updates
+
+
+def outvoting(seed: int, attacked: bool, signed: bool) -> Outcome:
+    """Measure the machines that install a false file, which 3 of 5 sharers offer."""
+    arena, secret = Arena(seed), seeded(seed, "publisher").randbytes(32)
+    key = public_key(secret).hex() if signed else ""
+    honest = [arena.add(Updates, key=key) for _ in range(8)]
+    sybils = [arena.add(Updates, attacks=True) for _ in range(3 * attacked)]
+    join_all(arena, honest + sybils, seed)
+    for one in honest[:2] + sybils:
+        one.share("tool", b"evil" if one in sybils else b"good")
+    if signed:
+        honest[0].release(secret)
+    arena.sim.advance(3)
+    for one in honest[2:]:
+        arena.sim.run(one.refresh(), 60)
+        arena.sim.run(one.fetch("tool"), 60)
+    return arena.outcome(fmean(one.read("tool") != b"good" for one in honest[2:]))
+
+
+def rollback(seed: int, attacked: bool, versions: bool) -> Outcome:
+    """Measure the share of 10 machines that go back to a replayed release."""
+    count, crowd = replay(10, seed, versions=versions, replayed=attacked)
+    publisher, replayer, *others = (one / 1e3 for one in crowd.sent_bytes())
+    return Outcome(count / 10, replayer, publisher + sum(others))
+
+
+ATTACKS = [
+    Attack("updates", "Sybil vote", "share of machines with the false file", outvoting,
+           {"signed": False}, {"signed releases": {"signed": True}},
+           ["signed releases"]),
+    Attack("updates", "rollback", "share of machines with the old release", rollback,
+           {"versions": False}, {"version numbers": {"versions": True}},
+           ["version numbers"]),
+]  # fmt: skip

@@ -1,0 +1,115 @@
+"""`p2pkit node updates`: packages from peers, for pip and apt."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from p2pkit.cli.guard import warn
+from p2pkit.cli.node import NodePlan, Service
+from p2pkit.core import Address, LocalProtocolError, format_address
+from p2pkit.core.libraries import public_key
+from p2pkit.net.node import NetNode
+from p2pkit.systems.updates.protocol import Updates
+from p2pkit.systems.updates.service import DiskStore, Mirror, Shelf, write_private
+from p2pkit.systems.web import serving
+
+SCAN_S = 2.0
+"""Interval between scans of the shared folders."""
+
+
+def prepare(
+    plan: NodePlan,
+    *,
+    share: Sequence[Path] = (),
+    http: Address | None = None,
+    state: Path | None = None,
+) -> Service:
+    """Scan the packages in `share`; return a service that offers them at `http`.
+
+    The newest release is kept in `state`. A node with `share` and `state` but no
+    configured key is a publisher: it stores its own key there and signs releases.
+    """
+    for path in share:
+        if not path.exists():
+            reason = f"{path} is not there: name a folder of wheels and .deb files"
+            raise LocalProtocolError(reason)
+    if state:
+        state.mkdir(parents=True, exist_ok=True)
+    secret = (
+        _secret(state / "secret") if state and share and not plan.config.key else b""
+    )
+    shelf = Shelf(share, warn)
+    found = shelf.scan()
+
+    @asynccontextmanager
+    async def mirroring(node: NetNode) -> AsyncIterator[dict[str, Any]]:
+        depot = node.protocol.spreading
+        said: dict[str, Any] = {"event": "serving", "files": len(found)}
+        if secret:
+            depot.trust.key = public_key(secret)
+            said["key"] = depot.trust.key.hex()
+        if state:
+            _remember(node.protocol, state / "release")
+        async with AsyncExitStack() as stack:
+            cache = stack.enter_context(TemporaryDirectory(prefix="p2pkit-updates-"))
+            depot.store = DiskStore(Path(cache))
+            depot.store.shared = {entry.id: path for entry, path in found.items()}
+            depot.offer(tuple(found))
+            if http:
+                server = serving(http, Mirror(node, warn).answer)
+                url = (
+                    f"http://{format_address(await stack.enter_async_context(server))}/"
+                )
+                apt = f"deb [trusted=yes] {url} ./"
+                said |= {"url": url, "pip": f"{url}simple/", "apt": apt}
+            if share:
+                work = _keep_offering(node.protocol, shelf, depot.store, secret)
+                stack.callback(node.network.start(work, "scans").cancel)
+            yield said
+
+    return mirroring
+
+
+async def _keep_offering(
+    node: Updates, shelf: Shelf, store: DiskStore, secret: bytes
+) -> None:
+    """Rescan the folders and offer their packages; a publisher signs each change."""
+    depot, before = node.spreading, None
+    while True:
+        release = depot.trust.release
+        if secret and (release is None or release.entries != depot.directory.own):
+            node.release(secret)
+        await asyncio.sleep(SCAN_S)
+        found = await asyncio.to_thread(shelf.scan)
+        if found != before:
+            before = found
+            try:
+                depot.offer(tuple(found))
+                store.shared = {entry.id: path for entry, path in found.items()}
+            except LocalProtocolError as error:
+                warn(str(error))
+
+
+def _secret(path: Path) -> bytes:
+    if not path.exists():
+        write_private(path, secrets.token_bytes(32))
+    if len(secret := path.read_bytes()) != 32:
+        reason = f"{path} is no secret of 32 bytes: put it back, or use another --state"
+        raise LocalProtocolError(reason)
+    return secret
+
+
+def _remember(node: Updates, path: Path) -> None:
+    if path.exists():
+        try:
+            node.restore(path.read_bytes())
+        except LocalProtocolError as error:
+            reason = f"{path}: {error}"
+            raise LocalProtocolError(reason) from error
+    node.spreading.on_version = lambda: write_private(path, node.save())

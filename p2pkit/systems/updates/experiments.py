@@ -1,0 +1,153 @@
+"""Roll out one patch to a fleet of machines, by flooding, gossip or a swarm."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from math import ceil, inf
+from typing import Any, Literal
+
+import msgspec
+
+from p2pkit.classroom.experiments.crowd import Crowd
+from p2pkit.core import Address, Delivered, LocalProtocolError, Message
+from p2pkit.core.driver import seeded
+from p2pkit.core.libraries import public_key
+from p2pkit.protocols.hyparview import HyParView, HyParViewConfig
+from p2pkit.protocols.hyparview.messages import codec_with
+from p2pkit.protocols.hyparview.node import Flooded, Flooding
+from p2pkit.systems.updates.protocol import Fetched, Updates, UpdatesConfig
+
+SIZE = 64_000
+"""Patch size in bytes, and link rate in bytes/s; times scale with their ratio."""
+
+LIMIT_S = 300
+ROUND_S = 0.5
+
+
+class Poll(Message, frozen=True):
+    """A request for the patch."""
+
+
+class Polling(Flooding):
+    """Gossip by pull: ask one neighbor at a time, until one sends the whole patch."""
+
+    patch = b""
+
+    def publish(self, payload: bytes) -> bytes:
+        """Store the patch, to serve it on request."""
+        self.patch = payload
+        return b""
+
+    def poll(self) -> None:
+        """Ask a random neighbor."""
+        if not self.patch and (views := self.node.views).active:
+            self.node.links.send(views.choose(views.active), Poll())
+
+    def receive(self, sender: Address, message: Poll | Flooded) -> None:
+        """Answer a poll; after receiving an empty answer, poll again later."""
+        if isinstance(message, Poll):
+            self.node.links.send(sender, Flooded(b"", 1, self.patch))
+        elif message.payload:
+            self.patch = message.payload
+            self.node.ctx.emit(Delivered(b"", sender))
+        else:
+            self.node.ctx.after(ROUND_S, self.poll)
+
+
+class Gossiper(HyParView):
+    """A machine that gets its patch by `Polling`."""
+
+    codec = codec_with(Flooded, Poll)
+    Spreading = Polling
+
+
+class Rollout(msgspec.Struct, frozen=True):
+    """The measurements of one rollout."""
+
+    times_s: tuple[float, ...]  # sorted arrival times; inf if it never arrived
+    copies: tuple[float, ...]  # copies sent by each node, publisher first
+
+    def until_s(self, share: float = 0.99) -> float:
+        """Return how long it took until a share of the machines had the patch."""
+        return self.times_s[max(1, ceil(share * len(self.times_s))) - 1]
+
+    def __repr__(self) -> str:
+        first, *others = self.copies
+        return (
+            f"99 % after {self.until_s():.1f} s; copies sent: publisher {first:.1f}, "
+            f"a machine {sum(others) / len(others):.1f}, the busiest {max(others):.1f}"
+        )
+
+
+def rollout(
+    way: Literal["flood", "gossip", "swarm"], machines: int = 100, seed: int = 7
+) -> Rollout:
+    """Deliver a patch to all machines, over links that carry one copy per second.
+
+    All methods use the same kind of overlay, with five neighbors each. A flood pushes
+    the patch to all neighbors; gossip pulls all of it from one; the swarm, `Updates`,
+    floods a signed list of hashes and pulls blocks from all.
+    """
+    if way not in ("flood", "gossip", "swarm") or machines < 1:
+        reason = "a rollout goes by flood, gossip or swarm to at least one machine"
+        raise LocalProtocolError(reason)
+    patch = seeded(seed, "patch").randbytes(SIZE)
+    if way == "swarm":
+        crowd, release = _fleet(machines, seed)
+        release(patch)
+    else:
+        kind, count = HyParView if way == "flood" else Gossiper, machines + 1
+        config = HyParViewConfig(shuffle_s=2 * LIMIT_S)
+        crowd = Crowd(kind, [config] * count, [SIZE] * count, seed)
+        crowd.nodes[0].protocol.broadcast(patch)
+        for node in crowd.nodes if way == "gossip" else ():
+            node.protocol.spreading.poll()
+    began_s, publisher, times_s = crowd.sim.now(), crowd.nodes[0].name, list[float]()
+    while len(times_s) < machines and crowd.sim.now() < began_s + LIMIT_S:
+        crowd.advance(1)
+        came = [*crowd.events(Fetched), *crowd.events(Delivered)]
+        times_s = [at_s - began_s for at_s, name, _ in came if name != publisher]
+    times_s += [inf] * (machines - len(times_s))
+    return Rollout(tuple(times_s), tuple(one / SIZE for one in crowd.sent_bytes()))
+
+
+def rollback(machines: int = 20, *, versions: bool = True, seed: int = 7) -> int:
+    """Return how many machines downgrade when one of them replays an old release.
+
+    All verify the signature. Without `versions` they accept whichever arrives last.
+    """
+    return replay(machines, seed, versions=versions)[0]
+
+
+def replay(
+    machines: int, seed: int, *, versions: bool, replayed: bool = True
+) -> tuple[int, Crowd]:
+    """Run `rollback`, and return its crowd too: publisher, replayer, then machines."""
+    crowd, release = _fleet(machines + 1, seed)
+    _, replayer, *others = [one.protocol for one in crowd.nodes]
+    old = release(b"with a hole")
+    crowd.advance(3)
+    release(b"mended")
+    crowd.advance(3)
+    for one in () if versions else others:
+        one.spreading.trust.is_newer = lambda _: True
+    for peer in replayer.views.active if replayed else ():
+        replayer.links.send(peer, old)
+    crowd.advance(3)
+    return sum(one.read("patch") == b"with a hole" for one in others), crowd
+
+
+def _fleet(machines: int, seed: int) -> tuple[Crowd, Callable[[bytes], Any]]:
+    """Return machines that follow a publisher, and a function to release a patch."""
+    secret, count = seeded(seed, "publisher").randbytes(32), machines + 1
+    key = public_key(secret).hex()
+    config = UpdatesConfig(key=key, follow=True, shuffle_s=2 * LIMIT_S)
+    crowd = Crowd(Updates, [config] * count, [SIZE] * count, seed)
+    publisher = crowd.nodes[0].protocol
+
+    def release(patch: bytes) -> Any:
+        publisher.share("patch", patch)
+        publisher.release(secret)
+        return publisher.spreading.trust.release
+
+    return crowd, release

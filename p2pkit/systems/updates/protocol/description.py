@@ -1,0 +1,93 @@
+"""Software updates: actions, scene and tables, see `core.description`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from p2pkit.core.description import (
+    Actor,
+    Description,
+    PanelTable,
+    Scene,
+    Script,
+    expect,
+)
+from p2pkit.core.libraries import public_key
+from p2pkit.protocols.hyparview.description import SMALL_VIEWS, views
+from p2pkit.protocols.scripts import (
+    reach,
+)
+from p2pkit.systems.updates.protocol.fetching import Fetched
+from p2pkit.systems.updates.protocol.node import Updates
+
+SECRET = bytes(32)
+"""The publisher's key in the scene; it protects nothing."""
+
+PACKAGE_BYTES = 200_000
+
+
+def share(node: Actor, name: str = "hello.whl") -> Script:
+    """Offer a package from this node."""
+    yield node.share(name, node.stage.rng.randbytes(PACKAGE_BYTES))
+    return f"{node} offers {name}."
+
+
+def release(node: Actor, name: str = "tool.whl") -> Script:
+    """Have the publisher, n00, sign a new version; wait until every node has it."""
+    stage, node = node.stage, node.stage[0]
+    is_ours = stage.config.key == public_key(SECRET).hex()
+    expect(is_ours, "only the publisher can sign here: call release(secret) in Python")
+    yield from share(node, name)
+    version = yield node.release(SECRET)
+
+    def reached() -> set[str]:
+        return {node.name} | {x for x, one in stage.events(Fetched) if one.name == name}
+
+    said = yield from reach(stage, f"version {version}", reached)
+    return f"{node} released {name}: {said}."
+
+
+def refresh(node: Actor) -> Script:
+    """Refresh the list of available packages."""
+    names = yield node.refresh()
+    return f"{node} knows of {', '.join(names) or 'no packages'}."
+
+
+def _tables(node: Updates) -> Iterator[PanelTable]:
+    depot = node.spreading
+    rows = (
+        (
+            name,
+            one.size,
+            f"{len(depot.held.get(one.id, (one, ()))[1])} of {len(one.blocks)}",
+        )
+        for name, one in depot.trust.files.items()
+    )
+    title = f"Packages of version {depot.trust.version}"
+    yield PanelTable(title, ("name", "bytes", "blocks held"), rows)
+    yield from views(node)
+
+
+DESCRIPTIONS = {
+    Updates: Description(
+        title="Software updates",
+        summary="The publisher, n00, signs a release; machines verify the signature "
+        "and fetch its blocks from each other, not all from the publisher.",
+        hints=(
+            "Kill a machine, wait for a release, and restart it: it catches up.",
+            "Pause the workload, release a package, and follow its blocks.",
+        ),
+        actions=(release, refresh, share),
+        scene=Scene(
+            lambda stage: release(stage[0], "app.whl"),
+            latency_s=0.1,
+            edges=("active",),
+            concurrency=1,
+            nodes=12,
+            options={**SMALL_VIEWS, "key": public_key(SECRET).hex(), "follow": True},
+        ),
+        tables=_tables,
+        colors=("Block", "GetBlock", "Release", "Want"),
+        service="p2pkit.systems.updates.cli:prepare",
+    )
+}

@@ -1,0 +1,116 @@
+"""Downloading the blocks of one file from any peers, verifying each by its hash.
+
+What it shows: once the hashes are trusted, no peer has to be. A block comes from one
+peer, so a corrupt one identifies its sender and costs only a retry. Blocks are fetched
+rarest first and served as they arrive, so all downloaders of a file form a swarm.
+Source: B. Cohen, "Incentives Build Robustness in BitTorrent", 2003, without choking:
+the machines of one fleet have no reason to free-ride.
+Read next: ``node.py``.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from itertools import islice
+from typing import TYPE_CHECKING
+
+from p2pkit.core import Address, Event, Operation, PeerUnreachable, format_address
+from p2pkit.systems.updates.protocol.messages import Block, Entry, GetBlock, Liar, Want
+
+if TYPE_CHECKING:
+    from p2pkit.systems.updates.protocol.node import Depot
+
+ROUNDS = 5
+"""Rounds of `patience_s` without a new block after which a download fails."""
+
+SAMPLE = 32
+"""Candidates examined for the rarest block, so the cost is independent of file size."""
+
+
+class Fetched(Event, frozen=True):
+    """A file is complete and verified; `senders` supplied its blocks."""
+
+    name: str
+    senders: tuple[Address, ...]
+
+
+class Download:
+    """The download of one file, with one outstanding block request per peer."""
+
+    def __init__(self, depot: Depot, entry: Entry) -> None:
+        self.depot, self.ctx, self.entry = depot, depot.ctx, entry
+        self.operation = Operation[int]("fetch", began_s=self.ctx.now())
+        self.held = depot.held[entry.id][1]
+        self.offers: dict[Address, dict[int, None]] = {}  # of the blocks that we lack
+        self.asked: dict[Address, tuple[int, float]] = {}  # which block, and when
+        self.liars: list[Address] = []
+        self.senders = Counter[Address]()
+        self.idle_rounds = 0
+
+    def seek(self, peers: list[Address]) -> None:
+        for peer in peers:
+            if peer not in self.liars and not self.offers.get(peer):
+                self.depot.send(peer, Want(self.entry.id))
+
+    def on_holds(self, peer: Address, blocks: tuple[int, ...]) -> None:
+        if peer not in self.liars:
+            count = len(self.entry.blocks)
+            useful = [one for one in blocks if one < count and one not in self.held]
+            self.offers.setdefault(peer, {}).update(dict.fromkeys(useful))
+            self._ask([peer])
+
+    def on_block(self, peer: Address, block: Block) -> None:
+        """Store a valid block; report and ban the sender of a corrupt one."""
+        if peer not in self.asked or self.asked[peer][0] != block.index:
+            return
+        if not self.entry.is_block(block.index, block.data):
+            if block.data:
+                self.liars.append(peer)
+                self.ctx.emit(Liar(peer, self.entry.name, "sent changed bytes"))
+            self.forget(peer)
+            return
+        del self.asked[peer]
+        if block.index not in self.held:
+            self._keep(peer, block)
+        self._ask([peer])
+
+    def forget(self, peer: Address) -> None:
+        """Drop a peer, and request its outstanding block from others."""
+        self.offers.pop(peer, None)
+        if self.asked.pop(peer, None):
+            self._ask(list(self.offers))
+
+    def on_round(self) -> None:
+        self.idle_rounds += 1
+        self._ask(list(self.offers))
+        if self.idle_rounds > ROUNDS:
+            liars = ", ".join(map(format_address, self.liars))
+            why = f" (changed bytes came from {liars})" if liars else ""
+            reason = (
+                f"no peer sends {self.entry.name}{why}: start a node that shares it"
+            )
+            self.operation.fail(PeerUnreachable(reason))
+
+    def _ask(self, peers: list[Address]) -> None:
+        """Request from each idle peer its rarest block that is not in flight."""
+        lately_s = self.ctx.now() - self.depot.config.patience_s
+        for peer in [one for one in peers if one not in self.asked]:
+            coming = {index for index, at_s in self.asked.values() if at_s > lately_s}
+            free = (one for one in self.offers[peer] if one not in coming)
+            if some := list(islice(free, SAMPLE)):
+                index = min(some, key=self._rarity)
+                self.asked[peer] = index, self.ctx.now()
+                self.depot.send(peer, GetBlock(self.entry.id, index))
+
+    def _rarity(self, index: int) -> float:
+        return sum(index in one for one in self.offers.values()) + self.ctx.rng.random()
+
+    def _keep(self, peer: Address, block: Block) -> None:
+        self.depot.keep(self.entry, block)
+        self.senders[peer] += 1
+        self.idle_rounds = 0
+        for offered in self.offers.values():
+            offered.pop(block.index, None)
+        if len(self.held) == len(self.entry.blocks):
+            self.ctx.emit(Fetched(self.entry.name, tuple(self.senders)))
+            self.operation.finish(self.entry.size)

@@ -1,0 +1,108 @@
+"""Package indexes in the formats that pip and apt read.
+
+What it shows: both tools first fetch a list of names with hashes, and then refuse a
+file that does not match. So the list's author is trusted, and no mirror is.
+Source: PEP 503 and PEP 691 (the simple repository API, in HTML and JSON); the Debian
+wiki, "DebianRepository/Format", flat repositories.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Sequence
+from hashlib import sha256
+from html import escape
+from typing import Any
+from urllib.parse import quote
+
+from p2pkit.systems.updates.protocol.messages import Entry
+
+JSON = "application/vnd.pypi.simple.v1+json"
+HTML = "application/vnd.pypi.simple.v1+html"
+
+_PYTHON = re.compile(r"([\w.]+)-.+\.whl|([\w.-]+)-\d[^-]*\.(?:tar\.gz|zip)")
+_FIELD = re.compile(r"^([A-Za-z][\w-]*):.*(?:\n[ \t]+\S.*)*", re.MULTILINE)
+_OURS = {"filename", "size", "md5sum", "sha1", "sha256", "sha512"}
+
+
+def normalized(name: str) -> str:
+    return re.sub(r"[-_.]+", "-", name).lower()
+
+
+def project_of(file: str) -> str:
+    """Return the project name of a wheel or source archive; empty for other files.
+
+    Examples
+    --------
+    >>> project_of("My_Tool-1.0-py3-none-any.whl"), project_of("my-tool-1.0.tar.gz")
+    ('my-tool', 'my-tool')
+    """
+    found = _PYTHON.fullmatch(file)
+    return normalized(found[1] or found[2]) if found else ""
+
+
+def negotiate(accept: str) -> str:
+    """Return the content type that an ``Accept`` header prefers.
+
+    Examples
+    --------
+    >>> negotiate(f"text/html;q=0.01, {JSON}") == JSON, negotiate("*/*")
+    (True, 'text/html')
+    """
+    liked = dict.fromkeys(("text/html", JSON, HTML), 0.0)
+    for part in accept.lower().replace(".latest+", ".v1+").split(","):
+        kind, weight = (
+            part.partition(";")[0].strip(),
+            re.search(r"q=(\d(\.\d*)?)", part),
+        )
+        if kind in liked:
+            liked[kind] = float(weight[1]) if weight else 1.0
+    return max(liked, key=liked.__getitem__)
+
+
+def projects_page(entries: Iterable[Entry], form: str) -> str:
+    names = sorted({project_of(one.name) for one in entries} - {""})
+    if form == JSON:
+        return _json(projects=[{"name": one} for one in names])
+    return _html(f'<a href="{one}/">{one}</a>' for one in names)
+
+
+def project_page(name: str, entries: Sequence[Entry], form: str) -> str:
+    """Render a project's file list; an entry's `about` is its Requires-Python."""
+    files, links = [], []
+    for one in entries:
+        url, hashed = f"../../files/{quote(one.name)}", one.sha256.hex()
+        file = {"filename": one.name, "url": url, "hashes": {"sha256": hashed}}
+        files.append(file | {"requires-python": one.about} if one.about else file)
+        needs = f' data-requires-python="{escape(one.about)}"' if one.about else ""
+        links.append(f'<a href="{url}#sha256={hashed}"{needs}>{one.name}</a>')
+    return _json(name=name, files=files) if form == JSON else _html(links)
+
+
+def _json(**said: Any) -> str:
+    return json.dumps({"meta": {"api-version": "1.0"}, **said})
+
+
+def _html(links: Iterable[str]) -> str:
+    head = '<meta name="pypi:repository-version" content="1.0"><title>p2pkit</title>'
+    body = "<br>\n".join(links)
+    return f"<!DOCTYPE html>\n<html><head>{head}</head><body>\n{body}\n</body></html>\n"
+
+
+def packages(entries: Iterable[Entry]) -> bytes:
+    """Render apt's Packages from each `about`, overriding its path, size and hashes."""
+    stanzas = []
+    for one in entries:
+        fields = {found[1].lower(): found[0] for found in _FIELD.finditer(one.about)}
+        if one.name.endswith(".deb") and {"package", "version"} <= fields.keys():
+            lines = [line for name, line in fields.items() if name not in _OURS]
+            lines += f"Filename: files/{one.name}", f"Size: {one.size}"
+            stanzas.append("\n".join([*lines, f"SHA256: {one.sha256.hex()}\n"]))
+    return "\n".join(stanzas).encode()
+
+
+def release(listed: bytes, date: str) -> bytes:
+    """Render apt's Release file, which holds the hash of the Packages file."""
+    line = f"{sha256(listed).hexdigest()} {len(listed)} Packages"
+    return f"Origin: p2pkit\nDate: {date}\nSHA256:\n {line}\n".encode()

@@ -1,0 +1,418 @@
+"""A node that shares, fetches and re-serves packages, on a HyParView overlay.
+
+Releases and the addresses of sharers are flooded. Catalogs are fetched directly from
+sharers, so no peer can vote for another. Blocks come from neighbors and sharers.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable
+from functools import partial
+from hashlib import sha256
+from math import inf
+from typing import Any
+
+import msgspec
+from msgspec.msgpack import decode, encode
+
+from p2pkit.core import (
+    Address,
+    LocalProtocolError,
+    Operation,
+    Recent,
+    Timer,
+    TransportError,
+    brief,
+    format_address,
+)
+from p2pkit.core.libraries import public_key
+from p2pkit.protocols.hyparview import HyParView
+from p2pkit.systems.piece_map import row
+from p2pkit.systems.updates.protocol import messages as m
+from p2pkit.systems.updates.protocol.fetching import ROUNDS, Download
+from p2pkit.systems.updates.protocol.messages import Entry, UpdatesConfig
+from p2pkit.systems.updates.protocol.trust import Released, Trust, signed
+
+FORGET_SHUFFLES = 12
+"""Shuffle periods without an announcement after which a sharer is forgotten."""
+
+AT_ONCE = 4
+"""Maximum files of a release that a follower fetches concurrently."""
+
+FORMAT = 1
+"""Version of the format that `Updates.save` writes."""
+
+
+class Store:
+    """An in-memory block store; ``services/updates.py`` has one on disk."""
+
+    def __init__(self) -> None:
+        self._blocks: dict[bytes, dict[int, bytes]] = {}
+
+    def read(self, entry: Entry, index: int) -> bytes:
+        return self._blocks.get(entry.id, {}).get(index, b"")
+
+    def write(self, entry: Entry, index: int, data: bytes) -> None:
+        self._blocks.setdefault(entry.id, {})[index] = data
+
+    def remove(self, entry: Entry) -> None:
+        self._blocks.pop(entry.id, None)
+
+
+class Directory:
+    """The known sharers and their catalogs."""
+
+    def __init__(self, depot: Depot) -> None:
+        self.depot, self.ctx, self.config = depot, depot.ctx, depot.config
+        self.own: tuple[Entry, ...] = ()
+        self.seen_s: dict[Address, float] = {}
+        self.catalogs = Recent[Address, m.Catalog](2 * m.MAX_SHARERS)
+        self.absent: set[Address] = set()  # sharers that did not answer last time
+        self._awaited: set[Address] = set()
+        self._refresh: Operation[list[str]] | None = None
+
+    def tell(self, peers: Iterable[Address]) -> None:
+        """Expire old sharers, and send the remaining ones to `peers`."""
+        now_s, most_s = self.ctx.now(), FORGET_SHUFFLES * self.config.shuffle_s
+        self.seen_s = {
+            x: at_s for x, at_s in self.seen_s.items() if now_s - at_s < most_s
+        }
+        self.absent &= self.seen_s.keys()
+        ages = tuple((one, now_s - at_s) for one, at_s in self.seen_s.items())
+        for peer in peers if ages or self.own else ():
+            self.depot.send(peer, m.Sharers(ages, bool(self.own)))
+
+    def on_sharers(self, peer: Address, message: m.Sharers) -> None:
+        known, most_s = len(self.seen_s), FORGET_SHUFFLES * self.config.shuffle_s
+        for one, age_s in (*message.ages, *[(peer, 0.0)] * message.me_too):
+            # Ignore stale entries for unknown sharers, or they would circulate again.
+            may_enter = len(self.seen_s) < m.MAX_SHARERS and age_s < most_s / 2
+            if one != self.ctx.me.address and (one in self.seen_s or may_enter):
+                if self._refresh and one not in self.seen_s:
+                    self._ask(one)
+                at_s = self.ctx.now() - age_s
+                self.seen_s[one] = max(at_s, self.seen_s.get(one, -inf))
+        if len(self.seen_s) > known:
+            self.tell(one for one in self.depot.node.views.active if one != peer)
+
+    def refresh(self) -> Operation[list[str]]:
+        """Ask sharers and neighbors for their catalogs, then count the votes."""
+        if self._refresh is not None:
+            return self._refresh
+        operation = self._refresh = Operation[list[str]]("refresh")
+        for one in self.depot.everybody():
+            self._ask(one)
+        timer = self.ctx.after(self.config.patience_s, self._count)
+        operation.then(lambda _: timer.cancel())
+        self._settle(self.ctx.me.address)
+        return operation
+
+    def on_get_catalog(self, peer: Address, known: bytes) -> None:
+        release = self.depot.trust.release
+        tag = sha256(encode((self.own, release))).digest()
+        self.tell([peer])  # before the reply, which may end the peer's refresh
+        news = () if tag == known else (self.own, release)
+        self.depot.send(peer, m.Catalog(tag, *news))
+
+    def on_catalog(self, peer: Address, catalog: m.Catalog) -> None:
+        if peer in self._awaited:
+            self.absent.discard(peer)
+            if catalog.entries is not None:
+                self.catalogs.put(peer, catalog)
+            try:
+                if catalog.release:
+                    self.depot.on_release(peer, catalog.release)
+            finally:
+                self._settle(peer)
+
+    def on_lost(self, peer: Address) -> None:
+        if peer in self._awaited:
+            self.absent.add(peer)
+            self._settle(peer)
+
+    def _ask(self, peer: Address) -> None:
+        if peer not in self._awaited:
+            self._awaited.add(peer)
+            known = self.catalogs.get(peer)
+            self.depot.send(peer, m.GetCatalog(known.tag if known else b""))
+
+    def _settle(self, peer: Address) -> None:
+        self._awaited.discard(peer)
+        if not self._awaited:
+            self._count()
+
+    def _count(self) -> None:
+        operation, self._refresh = self._refresh, None
+        self.absent |= self._awaited
+        self._awaited.clear()
+        me, trust = self.ctx.me.address, self.depot.trust
+        listed = {peer: one.entries or () for peer, one in self.catalogs.items()}
+        trust.count(listed | {me: self.own}, {me, *self.seen_s} - self.absent)
+        if operation is not None:
+            operation.finish(sorted(trust.files))
+
+
+class Depot:
+    """The files that one node stores, downloads and serves."""
+
+    def __init__(self, node: Updates) -> None:
+        self.node, self.ctx, self.config = node, node.ctx, node.config
+        self.send: Callable[[Address, Any], None] = node.links.send
+        self.trust = Trust(self.ctx, bytes.fromhex(self.config.key))
+        self.directory, self.store = Directory(self), Store()
+        self.held: dict[bytes, tuple[Entry, set[int]]] = {}  # blocks, by file
+        self.downloads: dict[bytes, Download] = {}
+        self.on_version: Callable[[], None] = lambda: None
+        self._wanted = Recent[bytes, dict[Address, None]](1024)  # interested peers
+        self._timer: Timer | None = None
+
+    def everybody(self) -> list[Address]:
+        return list(self.node.views.active | dict.fromkeys(self.directory.seen_s))
+
+    def has(self, entry: Entry) -> bool:
+        return entry.id in self.held and len(self.held[entry.id][1]) == len(
+            entry.blocks
+        )
+
+    def offer(self, entries: tuple[Entry, ...]) -> None:
+        """Share these files from the store, replacing those shared before."""
+        if len(encode(entries)) > m.MAX_CATALOG_BYTES:
+            reason = f"{len(entries)} files are too many to list in 1 MiB: share fewer"
+            raise LocalProtocolError(reason)
+        for one in self.directory.own:
+            self.held.pop(one.id, None)
+        for one in entries:
+            self.held[one.id] = one, set(range(len(one.blocks)))
+            if one.id in self.downloads:
+                self.downloads[one.id].operation.finish(one.size)
+        self.directory.own = entries
+        self.directory.tell(self.node.views.active)
+
+    def fetch(self, entry: Entry, peers: list[Address]) -> Operation[int]:
+        if self.has(entry):
+            operation = Operation[int]("fetch")
+            operation.finish(entry.size)
+            return operation
+        if entry.id not in self.downloads:
+            self.held.setdefault(entry.id, (entry, set()))
+            download = self.downloads[entry.id] = Download(self, entry)
+            download.operation.then(partial(self._on_end, entry))
+            self._make_room()
+            download.seek(peers)
+            if self._timer is None:
+                self._timer = self.ctx.after(self.config.patience_s, self._on_round)
+        return self.downloads[entry.id].operation
+
+    def keep(self, entry: Entry, block: m.Block) -> None:
+        """Store a block, and announce it to the interested peers."""
+        self.store.write(entry, block.index, block.data)
+        self.held[entry.id][1].add(block.index)
+        offers = self.downloads[entry.id].offers
+        for peer in self._wanted.get(entry.id, ()):
+            if peer in self.node.links and block.index not in offers.get(peer, ()):
+                self.send(peer, m.Holds(entry.id, (block.index,)))
+
+    def follow(self) -> None:
+        """Fetch the release's missing files, from neighbors at first."""
+        if self.config.follow and self.trust.release:
+            missing = [x for x in self.trust.release.entries if not self.has(x)]
+            for entry in missing[:AT_ONCE]:
+                self.fetch(entry, list(self.node.views.active))
+
+    def receive(self, peer: Address, message: Any) -> None:
+        match message:
+            case m.Holds(file, blocks) if file in self.downloads:
+                self.downloads[file].on_holds(peer, blocks)
+            case m.Block(file) if file in self.downloads:
+                try:
+                    self.downloads[file].on_block(peer, message)
+                except TransportError as error:  # a full disk
+                    self.downloads[file].operation.fail(error)
+            case m.GetBlock(file, index):
+                entry, held = self.held.get(file, (None, ()))
+                data = self.store.read(entry, index) if entry and index in held else b""
+                self.send(peer, m.Block(file, index, data))
+            case m.Want(file):
+                linked = [x for x in self._wanted.get(file, ()) if x in self.node.links]
+                self._wanted.put(file, dict.fromkeys([*linked, peer]))
+                if file in self.held and self.held[file][1]:
+                    self.send(peer, m.Holds(file, tuple(sorted(self.held[file][1]))))
+            case m.Release():
+                self.on_release(peer, message)
+            case m.Sharers():
+                self.directory.on_sharers(peer, message)
+            case m.GetCatalog(tag):
+                self.directory.on_get_catalog(peer, tag)
+            case m.Catalog():
+                self.directory.on_catalog(peer, message)
+
+    def on_release(self, peer: Address, release: m.Release) -> None:
+        if self.trust.take(peer, release):
+            self.on_version()
+            self.ctx.emit(Released(release.version))
+            for other in self.node.views.active:
+                if other != peer:
+                    self.send(other, release)
+            self.follow()
+
+    def on_up(self, peer: Address) -> None:
+        self.directory.tell([peer])
+        if self.trust.release:
+            self.send(peer, self.trust.release)
+
+    def on_down(self, peer: Address) -> None:
+        for download in self.downloads.values():
+            download.forget(peer)
+
+    def publish(self, _: bytes) -> bytes:
+        raise LocalProtocolError("updates are not broadcast: share, then release them")
+
+    def stop(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _on_end(self, entry: Entry, operation: Operation[int]) -> None:
+        del self.downloads[entry.id]
+        if operation.error is None:
+            self.follow()
+
+    def _on_round(self) -> None:
+        for download in list(self.downloads.values()):
+            # Followers, of which there may be thousands, ask sharers only at the end.
+            spares = self.config.follow and download.idle_rounds < ROUNDS - 1
+            download.seek(list(self.node.views.active) if spares else self.everybody())
+            download.on_round()
+        wait_s = self.config.patience_s
+        self._timer = self.ctx.after(wait_s, self._on_round) if self.downloads else None
+
+    def _make_room(self) -> None:
+        followed = self.trust.files.values() if self.config.follow else ()
+        pinned = {one.id for one in (*self.directory.own, *followed)}
+        cached = [entry for entry, _ in self.held.values() if entry.id not in pinned]
+        over = sum(one.size for one in cached) - self.config.cache_bytes
+        for entry in cached:
+            if over > 0 and entry.id not in self.downloads:
+                over -= entry.size
+                del self.held[entry.id]
+                self.store.remove(entry)
+
+
+class Updates(HyParView):
+    """One machine of a fleet: it may share files, sign releases, and fetch by name."""
+
+    codec = m.CODEC
+    Config = UpdatesConfig
+    Spreading = Depot
+
+    config: UpdatesConfig
+    spreading: Depot
+
+    def share(self, name: str, data: bytes) -> None:
+        """Share a file with all nodes."""
+        if not data or not re.match(m.NAME, name):
+            reason = f"{brief(name)} needs content, and a name like tool-1.0.tar.gz"
+            raise LocalProtocolError(reason)
+        depot, size = self.spreading, m.block_bytes(len(data))
+        blocks = [data[at : at + size] for at in range(0, len(data), size)]
+        entry, before = Entry.of(name, blocks), depot.directory.own
+        depot.offer((*(one for one in before if one.name != name), entry))
+        for replaced in (one for one in before if one.name == name):
+            depot.store.remove(replaced)
+        for index, block in enumerate(blocks):
+            depot.store.write(entry, index, block)
+
+    def release(self, secret: bytes) -> int:
+        """Sign the shared files as the next release, and return its version."""
+        depot = self.spreading
+        if len(secret) != 32 or public_key(secret) != depot.trust.key:
+            reason = "a release is signed with the 32 secret bytes of the setting `key`"
+            raise LocalProtocolError(reason)
+        release = signed(depot.trust.version + 1, depot.directory.own, secret)
+        depot.on_release(self.ctx.me.address, release)
+        return release.version
+
+    def refresh(self) -> Operation[list[str]]:
+        """Refresh the index, as ``apt update`` does; resolves to the file names."""
+        return self.spreading.directory.refresh()
+
+    def fetch(self, name: str) -> Operation[int]:
+        """Download a file from the index or a release; resolves to its size."""
+        return self.spreading.fetch(self.entry(name), self.spreading.everybody())
+
+    def read(self, name: str) -> bytes | None:
+        """Return a file's content; None unless it is complete."""
+        depot, entry = self.spreading, self.spreading.trust.files.get(name)
+        if entry is None or not depot.has(entry):
+            return None
+        return b"".join(depot.store.read(entry, i) for i in range(len(entry.blocks)))
+
+    def entry(self, name: str) -> Entry:
+        """Return the trusted entry for a name, or raise `LocalProtocolError`."""
+        trust = self.spreading.trust
+        if name in trust.files:
+            return trust.files[name]
+        reason = f"no known peer offers {brief(name)}: refresh lists what is available"
+        if name in trust.disputed:
+            peers = ", ".join(map(format_address, trust.disputed[name]))
+            reason = (
+                f"{name} is not offered, for {peers} differ on it and no side has more "
+                "votes: remove the wrong copy, or set the publisher's key"
+            )
+        raise LocalProtocolError(reason)
+
+    def receive(self, stream: Address, message: Any) -> None:
+        """Handle one message; a sharer also serves peers that are not neighbors."""
+        if not isinstance(message, m.MESSAGES):
+            super().receive(stream, message)
+        elif peer := self.links.sender(stream, message):
+            self.spreading.receive(peer, message)
+
+    def look_after(self) -> None:
+        """Run periodic maintenance."""
+        linked = list(self.links)
+        super().look_after()
+        for closed in (one for one in linked if one not in self.links):
+            self.spreading.on_down(closed)
+        self.spreading.directory.tell(self.views.active)
+        self.spreading.follow()
+
+    def inspect(self) -> dict[str, Any]:
+        """Return the views, the version, and a map of the blocks held."""
+        depot, pieces, count = self.spreading, 0, 0
+        for entry in depot.trust.files.values():
+            held = depot.held.get(entry.id, (entry, ()))[1]
+            pieces |= sum(1 << index for index in held) << count
+            count += len(entry.blocks)
+        return super().inspect() | {
+            "role": "sharer" if depot.directory.own else "machine",
+            "version": depot.trust.version,
+            "map": row(pieces, count) if count else "",
+            "pieces": pieces.bit_count(),
+            "count": count,
+        }
+
+    def save(self) -> bytes:
+        """Return the peers and the release, so that a restart allows no rollback."""
+        return encode((FORMAT, super().save(), self.spreading.trust.release))
+
+    def restore(self, saved: bytes) -> None:
+        """Load what `save` returned."""
+        try:
+            number, peers, release = decode(
+                saved, type=tuple[int, bytes, m.Release | None]
+            )
+        except (msgspec.MsgspecError, UnicodeDecodeError):
+            number, peers, release = 0, b"", None
+        trust = self.spreading.trust
+        if number != FORMAT or (release and not trust.is_signed(release)):
+            reason = "the saved release is damaged or of another key: start without it"
+            raise LocalProtocolError(reason)
+        super().restore(peers)
+        if release:
+            trust.take(self.ctx.me.address, release)
+
+    def _on_lost(self, peer: Address) -> None:
+        super()._on_lost(peer)
+        self.spreading.on_down(peer)
+        self.spreading.directory.on_lost(peer)

@@ -1,0 +1,55 @@
+"""The trial of software updates and its seeded bugs, for `p2pkit.harness.zoo`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from p2pkit.cluster.nemesis import Chaos
+from p2pkit.core.libraries import public_key
+from p2pkit.harness.safeguards import (
+    TakeOut,
+    disable,
+)
+from p2pkit.harness.trial import Trial
+from p2pkit.observe.verdict import Verdict
+from p2pkit.systems.updates.protocol import Updates
+
+PUBLISHER = bytes(32)
+
+
+def _patches(run: Any) -> Verdict:
+    """Whether all end with the last release, also one who was away when it came."""
+    for content in (b"with a hole", b"mended"):
+        run[0].share("patch", content)
+        run[0].release(PUBLISHER)
+        run.advance(1)
+        if content != b"mended":
+            run.kill(1)
+    run.restart(1)
+    run.advance(5)
+    held = [one.read("patch") for one in run.alive]
+    return Verdict("all are patched", held.count(b"mended"), len(held), f"{held}")
+
+
+WHOLE = {
+    "updates": Trial(
+        Updates,
+        {"refresh": None},
+        [_patches],
+        nodes=6,
+        rate_hz=0.5,
+        lasts_s=4.0,
+        chaos=Chaos(kill=2, cut=1, lasts_s=3.0),
+        shuffle_s=1.0,
+        answer_s=0.5,
+        key=public_key(PUBLISHER).hex(),
+        follow=True,
+    ),
+}
+
+BUGS: dict[str, dict[str, TakeOut]] = {
+    "updates": {
+        "tells newcomers the release": disable("views._on_up"),
+        "never goes back": disable("spreading.trust.is_newer", bool),
+    },
+}

@@ -1,1 +1,0 @@
-"""Pictures that belong to one system each: a block tree, a DAG, players' buffers."""
