@@ -1,8 +1,6 @@
-"""The cluster: what a notebook holds, whichever carrier runs it.
+"""`Cluster`, the public interface to a set of nodes on either backend.
 
-`Cluster` has everything that can be asked of a cluster, `Node` what can be asked of one
-of its nodes. Both hand on to a `Run`, which is the same for real processes and for
-virtual time. Read next: ``run.py``.
+Its methods validate their arguments and delegate to a `Run`. Read next: ``run.py``.
 """
 
 from __future__ import annotations
@@ -10,27 +8,26 @@ from __future__ import annotations
 import copy
 import gc
 import os
-import shutil
 import socket
 import warnings
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self, overload
+from typing import TYPE_CHECKING, Any, Self, cast, overload
 
 import msgspec
 
 from p2pkit.cluster import cells
-from p2pkit.cluster.external import is_external
+from p2pkit.cluster.calls import Call, CallBatch
 from p2pkit.cluster.joining import deviation, join, settle
+from p2pkit.cluster.launch import make_run, require_server_options, shut_down
 from p2pkit.cluster.live import flying
 from p2pkit.cluster.live.frames import MARKS_HZ, Feed
 from p2pkit.cluster.live.journal import Journal, recorded, replay, why_not_repeatable
 from p2pkit.cluster.live.watching import LIMIT, Window
 from p2pkit.cluster.machines.dask import DaskLauncher
-from p2pkit.cluster.machines.fleet import Fleet
+from p2pkit.cluster.members import Seat
 from p2pkit.cluster.nemesis import (
     Churning,
     Following,
@@ -43,22 +40,19 @@ from p2pkit.cluster.nemesis import (
     note_link,
     partition,
 )
+from p2pkit.cluster.node import Node
 from p2pkit.cluster.options import (
     LIMIT_S,
-    Options,
     Topology,
     Wanted,
     make_options,
     make_task,
-    note_end,
-    note_start,
-    private_folder,
     progress,
     require_condition,
     require_link,
     whole,
 )
-from p2pkit.cluster.options import seconds as span
+from p2pkit.cluster.options import seconds as duration
 from p2pkit.cluster.packets.attackers import (
     ANSWER_S,
     Level,
@@ -71,35 +65,24 @@ from p2pkit.cluster.packets.attackers import (
     workbench,
 )
 from p2pkit.cluster.packets.capture import LIMIT_BYTES, Capture, open_capture
-from p2pkit.cluster.processes.addresses import Addresses, require_size
-from p2pkit.cluster.processes.descriptors import require_descriptors
-from p2pkit.cluster.processes.launcher import Launcher, Network, local_launcher
+from p2pkit.cluster.processes.addresses import require_size
+from p2pkit.cluster.processes.launcher import Launcher, Network
 from p2pkit.cluster.processes.programs import Spawned
 from p2pkit.cluster.routers.layout import Layout, Placement
-from p2pkit.cluster.run import (
-    Call,
-    Carrier,
-    Run,
-    Seat,
-    Task,
-    call_many,
-    require_verb,
-)
-from p2pkit.cluster.virtual import VirtualCarrier
+from p2pkit.cluster.run import Run
+from p2pkit.cluster.servers import is_external
 from p2pkit.core import (
     Address,
     ClusterError,
     Counters,
-    Id,
     P2PError,
     Sighting,
     Tally,
     Targets,
     brief,
     format_address,
-    short,
 )
-from p2pkit.core.context import is_verb, verbs_of
+from p2pkit.core.context import is_verb
 from p2pkit.core.driver import patient_collector
 from p2pkit.faults import Link, Rule
 from p2pkit.faults.plan import Impairment
@@ -119,13 +102,16 @@ if TYPE_CHECKING:
         PacketList,
         SimpleSocket,
         Sniffer,
+        Workbench,
     )
     from p2pkit.protocols.traversal import TraversalConfig
 
-MANY = 1000
-"""Nodes in one process whose objects take the garbage collector a noticeable time."""
+__all__ = ["Cluster", "Node"]
 
-Which = int | str | Iterable[int | str]
+MIN_NODES_FOR_GC = 1000
+"""Number of nodes in one process from which garbage collection is noticeably slow."""
+
+NodeSelector = int | str | Iterable[int | str]
 """One node by its index or name, or several; negative ones count from the end."""
 
 
@@ -229,12 +215,12 @@ class Cluster:
         network = network or ("private" if is_external(protocol_class) else "host")
         given = dict(locals())
         if is_external(protocol_class):
-            _require_fit_for_servers(protocol_class.__name__, given)
+            require_server_options(protocol_class.__name__, given)
         if routers is not None and timeout_s is None:
-            timeout_s = LIMIT_S["virtual"]  # each path by a relay takes over a second
-        usual = getattr(protocol_class, "topology", None)
+            timeout_s = LIMIT_S["virtual"]  # each relayed path takes over a second
+        default = getattr(protocol_class, "topology", None)
         options = make_options(
-            nodes, processes, carrier, addresses, port, bootstrap, topology, usual,
+            nodes, processes, carrier, addresses, port, bootstrap, topology, default,
             run_folder, timeout_s, network, progress=progress, launcher=launcher,
         )  # fmt: skip
         task = make_task(protocol_class, seed, config, settings, faults, link, options)
@@ -256,12 +242,12 @@ class Cluster:
             del given[name]
         self.journal = Journal(given | settings | {"seed": task.seed})
         self._run: Run | None = None
-        self._finish: Callable[[], object] | None = None
+        self._finalizer: Callable[[], object] | None = None
         self._state = "not started"
-        self._is_compared = False  # whether it was told how the topology has changed
+        self._is_topology_checked = False  # set once no warning is due
         cells.track(self)
 
-    # Starting and ending.
+    # Starting and stopping.
 
     @patient_collector()
     def start(self) -> Self:
@@ -278,9 +264,9 @@ class Cluster:
             return self
         run, folder = make_run(self._task, self._options)
         self._run, self._state = run, "running"
-        # Not a method of ours: what ends a forgotten cluster must not hold it.
-        self._finish = weakref.finalize(
-            self, finish, run, folder, self._options.folder, os.getpid()
+        # Not a bound method, which would keep an unreferenced cluster alive.
+        self._finalizer = weakref.finalize(
+            self, shut_down, run, folder, self._options.folder, os.getpid()
         )
         try:
             if self._layout is not None:
@@ -289,7 +275,7 @@ class Cluster:
                 run.routers = Routers(run, self._layout, folder)
             self._join(run.open(self._options.nodes))
             if getattr(self.protocol_class, "topology", None) is None:
-                self._compare()  # its joining ends when its links are decided
+                self._check_topology()  # its links are final after joining
         except BaseException:
             self.close()
             raise
@@ -301,10 +287,10 @@ class Cluster:
         """Stop every node and process; `trace` and `seed` remain available."""
         self._state = "closed"
         cells.forget(self)
-        if self._finish is not None:
-            self._finish()
+        if self._finalizer is not None:
+            self._finalizer()
         if self._run is not None:
-            self._run.tell()
+            self._run.report()
 
     def __enter__(self) -> Self:
         return self.start()
@@ -312,10 +298,10 @@ class Cluster:
     def __exit__(self, kind: Any, error: BaseException | None, trace: Any) -> None:
         try:
             self.close()
-        except P2PError as ending:
+        except P2PError as close_error:
             if error is None:
                 raise
-            error.add_note(str(ending))  # what the block raised matters more
+            error.add_note(str(close_error))  # the block's own error takes precedence
 
     @recorded
     @patient_collector()
@@ -328,19 +314,16 @@ class Cluster:
             On timeout; the message says what is missing.
         """
         run = self.run
-        shown = progress(self._options.progress, "converging", len(self))
+        bar = progress(self._options.progress, "converging", len(self))
         try:
-            limit_s = self._limit_s(timeout_s)
-            k, id_bits = (
-                getattr(self.config, name, usual)
-                for name, usual in (("k", 8), ("id_bits", 0))
-            )
-            settle(run, k, limit_s, shown, id_bits)
+            limit_s = self._timeout_s(timeout_s)
+            id_bits = getattr(self.config, "id_bits", 0)
+            settle(run, getattr(self.config, "k", 8), limit_s, bar, id_bits)
         finally:
-            shown.close()
-        self._compare()
-        self._is_compared = True  # what changes from here on, the caller may have done
-        run.tell()
+            bar.close()
+        self._check_topology()
+        self._is_topology_checked = True  # later changes may be the caller's own
+        run.report()
         return self
 
     @recorded
@@ -360,7 +343,7 @@ class Cluster:
             raise ClusterError(reason)
         first = len(self.run.seats)
         require_size(first + nodes, virtual=self.run.is_virtual)
-        self._join(self.run.seat(nodes))
+        self._join(self.run.add_nodes(nodes))
         return [Node(self, index) for index in range(first, first + nodes)]
 
     @property
@@ -373,7 +356,7 @@ class Cluster:
             raise ClusterError(reason)
         return self._run
 
-    # Its nodes.
+    # Nodes.
 
     def __len__(self) -> int:
         return len(self._run.seats) if self._run is not None else self._options.nodes
@@ -397,7 +380,7 @@ class Cluster:
 
     @property
     def addresses(self) -> list[Address]:
-        """Where each node listens, in order."""
+        """The address of each node, in order."""
         return [one.address for one in self.run.seats]
 
     @property
@@ -428,7 +411,7 @@ class Cluster:
             f"seed {self.seed}>"
         )
 
-    # Asking them, and letting time pass.
+    # Calls and time.
 
     @recorded
     def call(
@@ -451,8 +434,8 @@ class Cluster:
         run = self.run
         future = run.call(index, verb, args, kwargs or {})
         what = f"{run.seat_at(index).name}.{verb}"
-        result = run.result(future, what, self._limit_s(timeout_s))
-        run.tell()
+        result = run.hosts.result(future, what, self._timeout_s(timeout_s))
+        run.report()
         return result
 
     @recorded
@@ -461,7 +444,7 @@ class Cluster:
     ) -> Future[Any]:
         """Start a call of a node's method and return its future, without waiting.
 
-        In virtual time the future ends while `advance` or `step` lets time pass.
+        In virtual time the future completes while `advance` or `step` lets time pass.
         """
         return self.run.call(self.run.seat_at(node).index, verb, args, kwargs)
 
@@ -486,8 +469,11 @@ class Cluster:
         return_errors : bool
             Return errors among the results instead of raising the first.
         """
-        limit_s = self._limit_s(timeout_s)
-        return call_many(self.run, calls, in_flight, limit_s, return_errors)
+        limit_s, run = self._timeout_s(timeout_s), self.run
+        done = CallBatch(run.call, calls).run(run.carrier, in_flight, limit_s)
+        if return_errors:
+            return [one.exception() or one.result() for one in done]
+        return [one.result() for one in done]
 
     def now(self) -> float:
         """Return the seconds since the run began."""
@@ -495,19 +481,19 @@ class Cluster:
 
     def advance(self, seconds: float) -> None:
         """Let time pass: wait on real sockets; virtual time passes at once."""
-        if span("seconds", seconds):
-            self.run.carrier.advance(span("seconds", seconds))
+        if seconds := duration("seconds", seconds):
+            self.run.carrier.advance(seconds)
         else:
             self._advance_zero()
-        self.run.tell()
+        self.run.report()
 
     @recorded
     def _advance_zero(self) -> None:
-        """Run what is due at this very moment; no gap in the journal shows that."""
+        """Run the events due now; recorded, since it leaves no gap in the journal."""
         self.run.carrier.advance(0.0)
 
     def rewind(self, at_s: float, *, keep: int = 0) -> None:
-        """Go back to an earlier moment of virtual time, and forget what came after.
+        """Go back to an earlier moment of virtual time, and discard what came after.
 
         The run is repeated from its seed with the calls made before that moment, so
         this takes as long as getting there did.
@@ -525,7 +511,7 @@ class Cluster:
             On real sockets, or if the run cannot be repeated; it is unchanged then.
         """
         with self.journal.lock:
-            old, at_s = self.run, span("at_s", at_s)
+            old, at_s = self.run, duration("at_s", at_s)
             why = why_not_repeatable(self, at_s)
             if at_s > self.now():
                 why = f"the run is only at {self.now():g} s; use advance()"
@@ -537,21 +523,22 @@ class Cluster:
             if why:
                 reason = f"cannot rewind to {at_s:g} s: {why}"
                 raise ClusterError(reason)
-            twin: Any = copy.copy(self)
-            twin.journal = Journal(self.journal.arguments)
-            twin._run, twin._state, twin._is_compared = None, "not started", True
-            twin._options = msgspec.structs.replace(
+            replica: Any = copy.copy(self)
+            replica.journal = Journal(self.journal.arguments)
+            replica._run, replica._state = None, "not started"
+            replica._is_topology_checked = True
+            replica._options = msgspec.structs.replace(
                 self._options, folder=None, progress="none"
             )
-            replay(self, twin.start(), at_s, keep)
-            finalizers: list[Any] = [self._finish, twin._finish]
+            replay(self, replica.start(), at_s, keep)
+            finalizers: list[Any] = [self._finalizer, replica._finalizer]
             for one in finalizers:
                 one.detach()
-            twin._options = self._options
-            twin._finish = weakref.finalize(
-                self, finish, twin._run, None, self._options.folder, os.getpid()
+            replica._options = self._options
+            replica._finalizer = weakref.finalize(
+                self, shut_down, replica._run, None, self._options.folder, os.getpid()
             )
-            self.__dict__ = twin.__dict__  # what the replay made refers to the twin
+            self.__dict__ = replica.__dict__  # replayed objects refer to the replica
             old.close()
 
     @recorded
@@ -569,8 +556,8 @@ class Cluster:
         if messages < 1:
             reason = f"a step is 1 message or more, not {messages}"
             raise ClusterError(reason)
-        self.run.carrier.deliver(messages, self._limit_s(None))
-        self.run.tell()
+        self.run.carrier.deliver(messages, self._timeout_s(None))
+        self.run.report()
 
     def wait_until(
         self, condition: Callable[[Self], bool], timeout_s: float | None = None
@@ -583,28 +570,28 @@ class Cluster:
             If the condition is still false at the timeout.
         """
         require_condition(condition)
-        self.run.wait_until(lambda: condition(self), self._limit_s(timeout_s))
-        self.run.tell()
+        self.run.wait_until(lambda: condition(self), self._timeout_s(timeout_s))
+        self.run.report()
         return self
 
-    # Breaking things, and mending them.
+    # Faults and recovery.
 
     @recorded
-    def kill(self, index: Which) -> None:
+    def kill(self, index: NodeSelector) -> None:
         """Crash nodes without notice; a node with its own process gets SIGKILL.
 
         The result of the protocol's `save`, called just before, is kept as the node's
         disk.
         """
-        self._each(index, Run.kill)
+        self._apply(index, Run.kill)
 
     @recorded
-    def stop(self, index: Which) -> None:
+    def stop(self, index: NodeSelector) -> None:
         """Stop nodes gracefully; their disks are kept."""
-        self._each(index, Run.stop)
+        self._apply(index, Run.stop)
 
     @recorded
-    def restart(self, index: Which, keep_state: bool = True) -> None:
+    def restart(self, index: NodeSelector, keep_state: bool = True) -> None:
         """Restart nodes with the same name, id and address, and let them rejoin.
 
         A running node is stopped first. Several nodes rejoin concurrently, through
@@ -618,17 +605,17 @@ class Cluster:
             Whether a node gets its disk back: what `save` returned when it was stopped
             or killed. A process that exited on its own leaves no disk.
         """
-        self._join(self._each(index, lambda run, seat: run.restart(seat, keep_state)))
+        self._join(self._apply(index, lambda run, seat: run.restart(seat, keep_state)))
 
     @recorded
-    def pause(self, index: Which) -> None:
+    def pause(self, index: NodeSelector) -> None:
         """Pause nodes: they keep their state, but handle no messages or timers."""
-        self._each(index, Run.pause)
+        self._apply(index, Run.pause)
 
     @recorded
-    def resume(self, index: Which) -> None:
+    def resume(self, index: NodeSelector) -> None:
         """Resume paused nodes."""
-        self._each(index, Run.resume)
+        self._apply(index, Run.resume)
 
     @recorded
     def link(self, link: Link | None = None, **fields: Any) -> None:
@@ -645,8 +632,8 @@ class Cluster:
         run = self.run
         require_link(link)
         if fields:
-            began = link or self._task.link or run.carrier.default_link
-            link = msgspec.structs.replace(began, **fields)
+            base = link or self._task.link or run.carrier.default_link
+            link = msgspec.structs.replace(base, **fields)
         run.link = link or self._task.link
         run.obey_plan()
         note_link(run, run.link, self._task.link)
@@ -676,21 +663,21 @@ class Cluster:
     def slow_link(self, a: int | str, b: int | str, latency_s: float) -> Installed:
         """Set the latency between two nodes, both ways, until `heal`."""
         ends = (self.run.seat_at(one).address for one in (a, b))
-        rule = Impairment("latency", span("latency_s", latency_s), *ends)
+        rule = Impairment("latency", duration("latency_s", latency_s), *ends)
         return Installed(self.run, [rule])
 
     @recorded
     def drop(self, source: int | str, target: int | str, skip: int = 0) -> None:
-        """Lose the next message in flight from one node to another, in virtual time.
+        """Drop the next message in flight from one node to another, in virtual time.
 
         On a stream it is retransmitted instead, and delays those behind it.
 
         Parameters
         ----------
         source, target : int or str
-            Its sender and its receiver.
+            The message's sender and receiver.
         skip : int
-            How many earlier messages between them are left alone.
+            Number of earlier messages between them to skip.
 
         Raises
         ------
@@ -761,15 +748,15 @@ class Cluster:
             first, which remains as a bootstrap node.
         """
         run = self.run
-        some: Iterable[int | str] = range(1, len(run.seats))
+        affected: Iterable[int | str] = range(1, len(run.seats))
         is_trace = hasattr(model, "itertuples") or hasattr(model, "sessions")
         if is_trace or isinstance(model, (str, os.PathLike)):
-            model, some = load_trace(run, model, is_matched=nodes is None)
+            model, affected = load_trace(run, model, is_matched=nodes is None)
         elif not hasattr(model, "changes"):
             reason = f"a model of churn is a file or a Churn(...), not {brief(model)}"
             raise ClusterError(reason)
-        some = some if nodes is None else nodes
-        indices = [run.seat_at(index).index for index in some]
+        affected = affected if nodes is None else nodes
+        indices = [run.seat_at(index).index for index in affected]
         return Churning(run, model, indices)
 
     # Backups.
@@ -777,7 +764,7 @@ class Cluster:
     def backup(
         self,
         folder: str | os.PathLike[str],
-        nodes: Which | None = None,
+        nodes: NodeSelector | None = None,
         *,
         overwrite: bool = False,
     ) -> None:
@@ -801,7 +788,7 @@ class Cluster:
             )
             raise ClusterError(reason)
         alive = (one.name for one in self.alive if not one.is_attacker)
-        seats = self._each(alive if nodes is None else nodes, lambda *_: None)
+        seats = self._apply(alive if nodes is None else nodes, lambda *_: None)
         disks = [Disk(s.name, s.address, self.call(s.index, "save")) for s in seats]
         write_backup(Path(folder), self.protocol_class, disks, overwrite=overwrite)
 
@@ -853,7 +840,7 @@ class Cluster:
             run.by_name[disk.node].disk = disk.data
         self.restart([one.node for one in disks])
 
-    # Looking at them from outside.
+    # Observation.
 
     def graph(self) -> nx.DiGraph[str]:
         """Return the current overlay graph, see `observe.overlay_graph`."""
@@ -871,7 +858,7 @@ class Cluster:
 
     @property
     def trace(self) -> Trace:
-        """Everything seen so far: records of events, in order of arrival."""
+        """The records of all events so far, in order of arrival."""
         return self._run.trace if self._run is not None else self.run.trace
 
     @property
@@ -887,7 +874,9 @@ class Cluster:
     def counters_of(self, index: int) -> Counters:
         """Return the counters of one node; they are lost when its process exits."""
         seat = self.run.seat_at(index)
-        found: list[Counters] | None = self.run.ask_node(seat, "counters", [seat.name])
+        found: list[Counters] | None = self.run.hosts.request_node(
+            seat, "counters", [seat.name]
+        )
         return seat.snapshot().counters if found is None else found[0]
 
     def frames(self, marks_hz: float = MARKS_HZ) -> Feed:
@@ -908,9 +897,9 @@ class Cluster:
         Parameters
         ----------
         limit : int
-            Messages recorded at most, at least 1; the rest is counted.
+            Maximum messages recorded, at least 1; the rest are only counted.
         """
-        return Window(self.run, limit)
+        return Window(self.run.watching, self.run.on_wire, limit)
 
     def traffic(self, a: int, b: int) -> dict[str, Tally]:
         """Return the traffic between two nodes, by message type.
@@ -933,7 +922,7 @@ class Cluster:
         found: dict[str, Tally] = {}
         for seat, other in {(one, two), (two, one)}:
             for to, kind, messages, payload_bytes in (
-                run.ask_node(seat, "traffic", seat.name) or ()
+                run.hosts.request_node(seat, "traffic", seat.name) or ()
             ):
                 if run.newsroom.names.of_address(to) == other.name:
                     tally = found.setdefault(kind, Tally())
@@ -950,9 +939,9 @@ class Cluster:
         seat = self.run.seat_at(index)
         if not self.run.watching.is_on:
             return []
-        return self.run.ask_node(seat, "recent", seat.name) or []
+        return self.run.hosts.request_node(seat, "recent", seat.name) or []
 
-    # What goes over the wire, and scapy's tools for it.
+    # Packet capture, and scapy's tools.
 
     def capture(
         self,
@@ -1016,7 +1005,7 @@ class Cluster:
         stream : bool, optional
             TCP or UDP, if the protocol has both. Default: its main transport.
         """
-        return workbench(self).dial(address_of(self, node), stream)
+        return self._workbench().dial(address_of(self.run, node), stream)
 
     def sr1(
         self,
@@ -1040,18 +1029,18 @@ class Cluster:
         stream : bool, optional
             As for `dial`.
         """
-        bench = workbench(self)
+        bench = self._workbench()
         if has_headers(packet):
-            require_private(self)
-            return bench.ask_crafted(packet, address_if(self, node), timeout_s)
-        answer = bench.ask(packet, address_of(self, node), timeout_s, stream)
-        if answer is None and self.run.has_attackers:
+            require_private(self.network)
+            return bench.ask_crafted(packet, address_if(self.run, node), timeout_s)
+        response = bench.ask(packet, address_of(self.run, node), timeout_s, stream)
+        if response is None and self.run.has_attackers:
             reason = (
                 "no response: after add_attackers, nodes answer only each other; "
                 "forge the packet from a node and read the response in a capture"
             )
             warnings.warn(reason, stacklevel=2)
-        return answer
+        return response
 
     def send_packet(
         self,
@@ -1071,13 +1060,13 @@ class Cluster:
         stream : bool, optional
             As for `dial`.
         """
-        bench = workbench(self)
+        bench = self._workbench()
         if not hasattr(packet, "haslayer"):
-            packet = list(packet)  # it is gone over twice
+            packet = list(packet)  # it is iterated twice
         if has_headers(packet):
-            require_private(self)
-            return bench.send_crafted(packet, address_if(self, node))
-        return bench.tell(packet, address_of(self, node), stream)
+            require_private(self.network)
+            return bench.send_crafted(packet, address_if(self.run, node))
+        return bench.tell(packet, address_of(self.run, node), stream)
 
     def sniffer(self, **options: Any) -> Sniffer:
         """Return a sniffer of this cluster's packets, for a ``with`` block.
@@ -1087,7 +1076,7 @@ class Cluster:
         **options
             As for scapy's `AsyncSniffer`, such as ``count``, ``prn``, ``lfilter``.
         """
-        return workbench(self).sniffer(**options)
+        return self._workbench().sniffer(**options)
 
     def sniff(
         self, count: int = 0, timeout_s: float | None = None, **options: Any
@@ -1097,15 +1086,15 @@ class Cluster:
         Parameters
         ----------
         count : int
-            How many; 0 for as many as come in time.
+            Number of packets; 0 for no limit.
         timeout_s : float, optional
-            For how long at most; until Ctrl-C if not given.
+            Maximum duration. Default: until Ctrl-C.
         **options
             As for `sniffer`.
         """
-        return workbench(self).sniff(timeout_s, count=count, **options)
+        return self._workbench().sniff(timeout_s, count=count, **options)
 
-    # Others in the network: attackers, sockets, foreign programs.
+    # Attackers, sockets and external programs.
 
     @recorded
     def add_attackers(
@@ -1196,11 +1185,11 @@ class Cluster:
             If a destination is not a node of this cluster, or a source is not: the
             response would go there.
         """
-        return forge(self, self._options, forged)
+        return forge(self.run, self._options, forged)
 
     @property
     def network(self) -> Network:
-        """``host`` or ``private``: where its nodes are."""
+        """The network that the nodes are in: ``host`` or ``private``."""
         return self._options.network
 
     @property
@@ -1209,7 +1198,7 @@ class Cluster:
         if self.run.routers is None:
             reason = 'this cluster has no routers: give routers={"symmetric": [4, 5]}'
             raise ClusterError(reason)
-        return self.run.routers
+        return cast("Routers", self.run.routers)
 
     def open_socket(self, family: int, kind: int, proto: int = 0) -> socket.socket:
         """Open a socket in the cluster's network; the caller closes it.
@@ -1265,229 +1254,52 @@ class Cluster:
             reason = f'spawn takes a list such as ["serf", "agent"], not {brief(argv)}'
             raise ClusterError(reason)
         folder = os.fspath(cwd) if cwd is not None else os.getcwd()
-        run, words = self.run, [os.fspath(one) for one in argv]
+        run, command = self.run, [os.fspath(one) for one in argv]
         with run.carrier.turns:
             if not exempt and not run.is_virtual:
-                run.require_faults_apply(words[0])
-            program = run.carrier.spawn(words, env, folder)
+                run.require_faults_apply(command[0])
+            program = run.carrier.spawn(command, env, folder)
             run.spawned += [] if exempt else [program]
         return program
 
-    def _compare(self) -> None:
+    def _workbench(self) -> Workbench:
+        bench = workbench(self.run, self.network, self.open_socket)
+        bench.bind(self)
+        return bench
+
+    def _check_topology(self) -> None:
         """Warn once if the overlay is not the topology that the caller has given."""
-        if self._options.is_given and not self._is_compared and self._run is not None:
-            told = deviation(self._run)
-            self._is_compared = bool(told)
-            if told:
-                warnings.warn(told, stacklevel=3)
+        is_due = self._options.is_given and not self._is_topology_checked
+        if is_due and self._run is not None and (warning := deviation(self._run)):
+            self._is_topology_checked = True
+            warnings.warn(warning, stacklevel=3)
 
     def _join(self, seats: Sequence[Any]) -> None:
         options = self._options
         if is_external(self.protocol_class):
             for seat in seats:  # a server keeps its files even if it exits by itself
                 seat.disk = b""
-        shown = progress(options.progress, "joining", len(seats))
+        bar = progress(options.progress, "joining", len(seats))
         try:
-            join(self.run, seats, options.outside, options.timeout_s, shown)
+            join(self.run, seats, options.outside, options.timeout_s, bar)
         finally:
-            shown.close()
-        if self.run.is_virtual and len(seats) >= MANY:
-            gc.collect()  # put off while they joined, it would stall some later call
+            bar.close()
+        if self.run.is_virtual and len(seats) >= MIN_NODES_FOR_GC:
+            gc.collect()  # deferred during joining; it would stall a later call
 
-    def _each(self, which: Which, do: Callable[[Run, Seat], None]) -> list[Seat]:
+    def _apply(
+        self, which: NodeSelector, do: Callable[[Run, Seat], None]
+    ) -> list[Seat]:
         run = self.run
         is_many = isinstance(which, Iterable) and not isinstance(which, str)
-        places: Iterable[Any] = which if is_many else (which,)  # type: ignore[assignment]
-        seats = list(dict.fromkeys(run.seat_at(place) for place in places))
+        keys: Iterable[Any] = which if is_many else (which,)  # type: ignore[assignment]
+        seats = list(dict.fromkeys(run.seat_at(key) for key in keys))
         for seat in seats:
             with run.carrier.turns:
                 do(run, seat)
         return seats
 
-    def _limit_s(self, timeout_s: float | None) -> float:
+    def _timeout_s(self, timeout_s: float | None) -> float:
         if timeout_s is None:
             return self._options.timeout_s
-        return span("timeout_s", timeout_s)
-
-
-class Node:
-    """A handle for one node, from ``cluster[i]``; it stays valid across restarts.
-
-    Every public method of the protocol is available here. A call blocks until its
-    result is ready, and accepts ``timeout_s`` in addition to its own arguments.
-
-    Examples
-    --------
-    ::
-
-        key = cluster[3].put(b"hello")
-        cluster[17].get(key, timeout_s=5)
-    """
-
-    def __init__(self, cluster: Cluster, index: int) -> None:
-        self._cluster, self._index = cluster, index
-        self._last_seat = cluster.run.seats[index]
-
-    @property
-    def _seat(self) -> Seat:
-        run = self._cluster._run  # another one after a rewind
-        if run is not None and self._index < len(run.seats):
-            self._last_seat = run.seats[self._index]
-        return self._last_seat
-
-    @property
-    def name(self) -> str:
-        """Its name, such as ``n03``."""
-        return self._seat.name
-
-    @property
-    def id(self) -> Id:
-        """Its node id."""
-        return Id(self._seat.id)
-
-    @property
-    def address(self) -> Address:
-        """The host and the port where it listens."""
-        return self._seat.address
-
-    @property
-    def state(self) -> str:
-        """One of ``alive``, ``paused`` and ``dead``."""
-        return self._seat.state
-
-    @property
-    def is_attacker(self) -> bool:
-        """Whether the node was added with `Cluster.add_attackers`."""
-        return self._seat.is_attacker
-
-    @property
-    def counters(self) -> Counters:
-        """Counts of what the node sent, received and rejected since its last start."""
-        return self._cluster.counters_of(self._index)
-
-    def kill(self) -> None:
-        """Crash this node, see `Cluster.kill`."""
-        self._cluster.kill(self._index)
-
-    def stop(self) -> None:
-        """Stop this node gracefully, see `Cluster.stop`."""
-        self._cluster.stop(self._index)
-
-    def pause(self) -> None:
-        """Pause this node, see `Cluster.pause`."""
-        self._cluster.pause(self._index)
-
-    def resume(self) -> None:
-        """Resume this node, see `Cluster.resume`."""
-        self._cluster.resume(self._index)
-
-    def restart(self, keep_state: bool = True) -> None:
-        """Restart this node, see `Cluster.restart`."""
-        self._cluster.restart(self._index, keep_state=keep_state)
-
-    @property
-    def _protocol_class(self) -> type[Any]:
-        return self._cluster.run.kinds[self._seat.kind].protocol_class
-
-    def __getattr__(self, verb: str) -> Callable[..., Any]:
-        if verb.startswith("_"):
-            raise AttributeError(verb)
-        protocol_class = self._protocol_class
-        require_verb(protocol_class, verb)
-
-        def call(*args: Any, timeout_s: float | None = None, **kwargs: Any) -> Any:
-            return self._cluster.call(self._index, verb, args, kwargs, timeout_s)
-
-        call.__name__ = call.__qualname__ = verb
-        call.__doc__ = getattr(protocol_class, verb).__doc__
-        return call
-
-    def __dir__(self) -> list[str]:
-        verbs = verbs_of(self._protocol_class)
-        return [*super().__dir__(), *verbs]
-
-    def __repr__(self) -> str:
-        where = format_address(self.address)
-        return f"<Node {self.name} {short(self.id)} at {where}, {self.state}>"
-
-
-def _require_fit_for_servers(name: str, given: dict[str, Any]) -> None:
-    """Raise `ClusterError` for an option under which faults would miss servers."""
-    needed = {"carrier": "real", "network": "private", "addresses": "own"}
-    for option in (*needed, "routers"):
-        if given[option] not in (None, needed.get(option)):
-            reason = (
-                f"{name} is an external server, which runs in real time in a network "
-                f"namespace of its own: leave out {option}={brief(given[option])}"
-            )
-            raise ClusterError(reason)
-
-
-def make_run(task: Task, options: Options) -> tuple[Run, Path | None]:
-    """Return a run that is not open yet, and its private folder, if it needs one."""
-    if not isinstance(options.launcher, DaskLauncher):
-        return _make_run(task, options, options.launcher)
-    if options.carrier == "virtual":
-        return _make_run(task, options, None)
-    fleet = options.launcher.connect()
-    if options.fills_cores:
-        processes = min(options.nodes, len(fleet.cores))
-        options = msgspec.structs.replace(options, processes=processes)
-    try:
-        return _make_run(task, options, fleet)
-    except BaseException:
-        fleet.close()
-        raise
-
-
-def _make_run(
-    task: Task, options: Options, given: Launcher | None
-) -> tuple[Run, Path | None]:
-    if options.carrier == "real":
-        require_descriptors(options.processes)
-    if options.folder is not None:
-        names = ("nodes", "processes", "carrier", "network")
-        facts = {name: getattr(options, name) for name in names}
-        note_start(options.folder, task, facts | (options.routers or {}))
-    virtual = options.carrier == "virtual"
-    alone = virtual or options.network == "private"
-    addresses = Addresses(options.addresses, options.port, alone=alone)
-    folder = None if virtual else private_folder()
-
-    def make_carrier(on_gone: Callable[[int], None]) -> Carrier:
-        if folder is None:
-            return VirtualCarrier(task)
-        from p2pkit.cluster.real import RealCarrier  # imports zmq
-
-        launcher = given or local_launcher(options.network)
-        # A signal to the host process would not reach a server's own processes.
-        one_each = options.processes == options.nodes
-        one_each &= not is_external(task.protocol_class)
-        return RealCarrier(task, options.processes, one_each, launcher, folder, on_gone)
-
-    run = Run(task, options.nodes, addresses, make_carrier)
-    run.fleet = given if isinstance(given, Fleet) else None
-    if options.overlay is not None:
-        run.names, run.linked = options.overlay
-    return run, folder
-
-
-def finish(run: Run, folder: Path | None, kept: Path | None, owner: int) -> None:
-    """End a run, keep what was asked for, and remove its private folder.
-
-    Does nothing but in the process `owner`: a forked copy that ends, ends no cluster.
-    """
-    if os.getpid() != owner:
-        return
-    snapshot = None
-    try:
-        if kept is not None:
-            with suppress(P2PError):  # its hosts may be gone
-                snapshot = run.snapshot(details=True)
-        run.close()
-        if kept is not None:
-            log = folder and folder / "hosts.log"
-            note_end(kept, run.trace, log, snapshot, run.history)
-    finally:
-        if folder is not None:
-            shutil.rmtree(folder, ignore_errors=True)
+        return duration("timeout_s", timeout_s)

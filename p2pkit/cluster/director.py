@@ -111,7 +111,9 @@ class Director:
         seat = run.seat_at(node)
         if seat.state == "dead" or seat.last or not run.carrier.is_up(seat.host):
             return []
-        found = run.ask(seat.host, "tables", seat.name, timeout_s=CALL_TIMEOUT_S)
+        found = run.hosts.request(
+            seat.host, "tables", seat.name, timeout_s=CALL_TIMEOUT_S
+        )
         names = {key: one.name for one in run.seats for key in (one.id, one.address)}
         return [with_names(table, more, names) for table, more in found]
 
@@ -188,7 +190,7 @@ class Director:
                 begun.add_done_callback(ended)
 
     def _wait(self, begun: Future[Outcome], what: str) -> str:
-        outcome: Outcome = self._run.result(begun, what, 2 * CALL_TIMEOUT_S)
+        outcome: Outcome = self._run.hosts.result(begun, what, 2 * CALL_TIMEOUT_S)
         if not outcome.ok:
             reason = f"{what} failed: {outcome.text}"
             raise P2PError(reason)

@@ -10,8 +10,9 @@ from __future__ import annotations
 from collections.abc import Sequence, Set
 from typing import TYPE_CHECKING, NoReturn
 
+from p2pkit.cluster.members import Seat, by_host
 from p2pkit.cluster.options import Hidden, progress
-from p2pkit.cluster.run import Run, Seat
+from p2pkit.cluster.run import Run
 from p2pkit.core import Address, ClusterError, RequestTimeout, topologies
 from p2pkit.observe import Snapshot
 from p2pkit.observe.converged import gaps
@@ -63,7 +64,7 @@ def _join_at_once(
     for one, via in known.items():
         orders.setdefault(one.host, []).append((one.name, via))
     left_s = max(0.1, deadline_s - run.carrier.now())
-    said = run.ask_each("join", orders, left_s)
+    said = run.hosts.request_each("join", orders, left_s)
     why = {name: reason for some in said.values() for name, reason in some}
     for one in known:
         run.set_joined(one, one.name not in why)
@@ -208,7 +209,9 @@ def _repair(run: Run, seats: Sequence[Seat], timeout_s: float) -> None:
     outsiders = [one for one in seats if not one.joined]
     if outsiders and any(one.joined for one in run.seats):
         join(run, outsiders, (), timeout_s, progress("none", "joining", 0))
-    run.at([one for one in seats if one.joined], "maintain", timeout_s)
+    hosts = by_host(one for one in seats if one.joined)
+    names = {host: [one.name for one in some] for host, some in hosts.items()}
+    run.hosts.request_each("maintain", names, timeout_s)
 
 
 def _not_converged(sentences: list[str], total: int, timeout_s: float, k: int) -> str:

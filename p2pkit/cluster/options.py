@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn
 
 import msgspec
 
+from p2pkit.cluster.carrier import Linked, Task
 from p2pkit.cluster.machines.dask import DaskLauncher
 from p2pkit.cluster.processes.addresses import (
     MAX_PORT,
@@ -28,7 +29,6 @@ from p2pkit.cluster.processes.addresses import (
     require_size,
 )
 from p2pkit.cluster.processes.launcher import Launcher, Network
-from p2pkit.cluster.run import Linked, Task
 from p2pkit.core import (
     Address,
     ClusterError,

@@ -12,6 +12,7 @@ from functools import cache, partial
 from sys import intern
 from typing import Any, Protocol
 
+from p2pkit.cluster.carrier import MAIN, Kind, NodeCrashed
 from p2pkit.cluster.live.telemetry import (
     HostLook,
     HostLookMaker,
@@ -20,7 +21,6 @@ from p2pkit.cluster.live.telemetry import (
     Sampler,
     Telemetry,
 )
-from p2pkit.cluster.run import MAIN, Kind, NodeCrashed
 from p2pkit.core import (
     Address,
     ClusterError,

@@ -13,12 +13,12 @@ from concurrent.futures import Future
 from pathlib import Path
 from typing import Any
 
+from p2pkit.cluster.carrier import OnNews, Task
 from p2pkit.cluster.live import telemetry
 from p2pkit.cluster.processes.controller import Controller
 from p2pkit.cluster.processes.launcher import Launcher
 from p2pkit.cluster.processes.private import socket_refused
 from p2pkit.cluster.processes.programs import ANSWER_S, Programs, Spawned
-from p2pkit.cluster.run import OnNews, Task
 from p2pkit.core import ClusterError, P2PError, Record, SpawnFailed
 from p2pkit.faults import Link
 from p2pkit.net.node import is_numeric

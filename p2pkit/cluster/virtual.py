@@ -9,10 +9,10 @@ from concurrent.futures import Future
 from threading import Lock, get_ident
 from typing import Any, Self
 
+from p2pkit.cluster.carrier import OnNews, Task
 from p2pkit.cluster.live.telemetry import FlightSampler
 from p2pkit.cluster.population import Population
 from p2pkit.cluster.processes.programs import Spawned
-from p2pkit.cluster.run import OnNews, Task
 from p2pkit.core import (
     Address,
     ClusterError,

@@ -9,8 +9,8 @@ from math import inf
 from numbers import Integral, Real
 from typing import Any
 
+from p2pkit.cluster.calls import require_verb
 from p2pkit.cluster.nemesis import Step
-from p2pkit.cluster.run import require_verb
 from p2pkit.core import LabError, brief
 from p2pkit.harness.judging import Claim
 from p2pkit.observe.history import MAKERS

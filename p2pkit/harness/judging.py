@@ -9,8 +9,8 @@ from inspect import iscoroutine
 from typing import Any
 
 from p2pkit.cluster import Cluster
+from p2pkit.cluster.carrier import NodeCrashed
 from p2pkit.cluster.nemesis import Step
-from p2pkit.cluster.run import NodeCrashed
 from p2pkit.core import Crashed, LabError, P2PError, brief
 from p2pkit.harness import verdict as scenarios
 from p2pkit.harness.asserts import failure_of

@@ -119,7 +119,7 @@ def test_calls_that_wait_for_a_killed_node_end_at_once(cluster: Cluster) -> None
     cluster.kill(1)
 
     with pytest.raises(ClusterError, match="n01 was killed"):
-        cluster.run.result(waiting, "never", 5)
+        cluster.run.hosts.result(waiting, "never", 5)
 
 
 @pytest.mark.parametrize("end", ["kill", "stop"])

@@ -216,6 +216,6 @@ def test_joining_through_a_stranger_is_refused_with_a_sentence() -> None:
         cluster.add_attackers(Kademlia, 1)
         order = {0: [("x00", [("127.9.9.9", 6881)])]}
 
-        said = run.ask_each("join", order, 5.0)
+        said = run.hosts.request_each("join", order, 5.0)
 
         assert "'127.9.9.9', 6881) is no node of this cluster" in said[0][0][1]

@@ -157,7 +157,7 @@ def test_calls_to_a_host_that_dies_end_at_once(each_alone: Cluster) -> None:
     each_alone.run.carrier.signal(1, "kill")
 
     with pytest.raises(ControlLost, match=r"host process 1 is gone.*SIGKILL"):
-        each_alone.run.result(waiting, "never", 5)
+        each_alone.run.hosts.result(waiting, "never", 5)
 
 
 def test_a_call_names_the_cause_whenever_it_meets_the_dead_host(each_alone) -> None:

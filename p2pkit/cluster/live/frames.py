@@ -12,7 +12,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 import msgspec
 
@@ -34,10 +34,6 @@ from p2pkit.observe.frames import (
 from p2pkit.observe.meters import ATTACKER, VERBS, AttackMeters, Meter
 from p2pkit.observe.paths import forwarder
 
-if TYPE_CHECKING:
-    from p2pkit.cluster.live.watching import Window
-
-
 MAX_MARKS = 4_000
 """Maximum marks buffered for the next frame; further messages are only counted."""
 
@@ -53,7 +49,7 @@ class Newsroom:
     def __init__(self, now: Callable[[], float]) -> None:
         self.names, self.scene, self.meters = Names(), Scene(), AttackMeters()
         self.feeds: list[Feed] = []
-        self.windows: list[Window] = []
+        self.windows: list[Callable[[list[Any]], None]] = []
         self._now, self._stage = now, Stage(self.names)
         self._lock = threading.RLock()
         self._is_watched = False
@@ -161,7 +157,7 @@ class Newsroom:
             for mark in news.marks:
                 self._mark_message(mark)
             for window in self.windows:
-                window.hear(news.sightings)
+                window(news.sightings)
 
     def saw(self, record: Record) -> None:
         """Add marks for an event: an operation's steps, or a hop of a broadcast."""

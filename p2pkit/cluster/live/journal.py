@@ -14,12 +14,10 @@ import weakref
 from collections import deque
 from collections.abc import Callable, Iterator
 from functools import lru_cache, wraps
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, Protocol, TypeVar, cast
 
+from p2pkit.cluster.run import Run
 from p2pkit.core import ClusterError
-
-if TYPE_CHECKING:
-    from p2pkit.cluster.cluster import Cluster
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -159,6 +157,18 @@ class Journal:
             self._size_bytes -= self.entries.popleft().size_bytes
 
 
+class _Replayable(Protocol):
+    """What a replay needs of a `Cluster`."""
+
+    journal: Journal
+
+    @property
+    def run(self) -> Run: ...
+    def now(self) -> float: ...
+    def begin(self, *args: Any, **kwargs: Any) -> object: ...
+    def __getitem__(self, name: str, /) -> object: ...
+
+
 def recorded(function: F) -> F:
     """Decorate a function to record its calls in the journal.
 
@@ -212,8 +222,8 @@ def _kept(value: Any, size: list[int]) -> Any:
     return value
 
 
-def _given(value: Any, cluster: Cluster) -> Any:
-    """Restore an argument for a replay: the inverse of `_kept`."""
+def _given(value: Any, cluster: _Replayable) -> Any:
+    """Return an argument as the call takes it: the inverse of `_kept`."""
     kind = type(value)
     if kind in (list, tuple):
         return kind([_given(one, cluster) for one in value])
@@ -239,8 +249,8 @@ def spans(from_s: float, to_s: float) -> Iterator[float]:
         from_s += span_s
 
 
-def why_not_repeatable(cluster: Cluster, until_s: float) -> str:
-    """Return why the journal cannot replay up to `until_s`; empty if it can."""
+def why_not_repeatable(cluster: _Replayable, until_s: float) -> str:
+    """Return why the journal does not lead to a time of the run; empty if it does."""
     if not cluster.journal.is_complete:
         return (
             f"the run has made {cluster.journal.count:,} calls, and its journal keeps "
@@ -255,8 +265,8 @@ def why_not_repeatable(cluster: Cluster, until_s: float) -> str:
     return ""
 
 
-def replay(cluster: Cluster, twin: Cluster, at_s: float, keep: int) -> None:
-    """Replay the journal of `cluster` on the new cluster `twin`, up to `at_s`.
+def replay(cluster: _Replayable, twin: _Replayable, at_s: float, keep: int) -> None:
+    """Bring a new cluster to where another one was at a time.
 
     Calls made at that time or later are left out, except for the first `keep`. A
     protocol's method that was under way is started; for any other call that was, the
@@ -312,7 +322,7 @@ def replay(cluster: Cluster, twin: Cluster, at_s: float, keep: int) -> None:
 
 
 def _begin(
-    twin: Cluster,
+    twin: _Replayable,
     index: int,
     verb: str,
     args: tuple[Any, ...] = (),
@@ -322,12 +332,12 @@ def _begin(
     twin.begin(index, verb, *args, **(kwargs or {}))
 
 
-def _advance(twin: Cluster, to_s: float) -> None:
+def _advance(twin: _Replayable, to_s: float) -> None:
     for span_s in spans(twin.now(), to_s):
         twin.run.carrier.advance(span_s)
 
 
-def _require_same(twin: Cluster, wanted: State) -> None:
+def _require_same(twin: _Replayable, wanted: State) -> None:
     if state_of(twin.run) != wanted:
         raise _differs(wanted.at_s)
 

@@ -4,21 +4,20 @@ from __future__ import annotations
 
 import operator
 import threading
-from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Self
 
 import msgspec
 
+from p2pkit.cluster.hosts import Hosts
 from p2pkit.cluster.live.frames import Feed, Newsroom
 from p2pkit.cluster.live.telemetry import PACE_S, NewsMaker, NodeNews
+from p2pkit.cluster.members import Seat
 from p2pkit.core import ClusterError, Codec, Sighting
 from p2pkit.observe.frames import Flight, Holding, pair
 from p2pkit.observe.snapshot import NodeSnapshot
 
 if TYPE_CHECKING:
     import pandas as pd
-
-    from p2pkit.cluster.run import Run, Seat
 
 
 COMMAND_S = 30.0
@@ -31,8 +30,8 @@ class Watching:
     The hosts start reporting for the first watcher, and stop after the last.
     """
 
-    def __init__(self, run: Run, newsroom: Newsroom) -> None:
-        self._run, self._newsroom = run, newsroom
+    def __init__(self, hosts: Hosts, newsroom: Newsroom) -> None:
+        self._hosts, self.newsroom = hosts, newsroom
         self.is_closed = False
         self._lock = threading.RLock()
         self._watchers: dict[object, float] = {}  # marks per second, by watcher
@@ -51,7 +50,7 @@ class Watching:
         with self._lock:
             token = object()
             self.join(token, marks_hz)
-            return self._newsroom.open(
+            return self.newsroom.open(
                 marks_hz, lambda feed: self._on_close(token, feed)
             )
 
@@ -62,7 +61,7 @@ class Watching:
             before = self._sample()
             self._watchers[watcher] = marks_hz
             if is_first:
-                self._newsroom.begin_scene()
+                self.newsroom.begin_scene()
                 self._tell_paused()
             if is_first or self._sample() != before:
                 self.ask("watch", self._sample())
@@ -72,51 +71,43 @@ class Watching:
         with self._lock:
             if self._watchers.pop(watcher, None) is None or self._watchers:
                 return
-            self._newsroom.end_scene()
-            self._begin("unwatch")
+            self.newsroom.end_scene()
+            self._hosts.broadcast("unwatch")
 
     def revived(self, host: int) -> None:
         """Resume the reports of a restarted host."""
         with self._lock:
             if self._watchers:
-                self._run.carrier.begin(host, "watch", self._sample())
+                self._hosts.carrier.begin(host, "watch", self._sample())
 
     def ask(self, command: str, *args: Any) -> list[Any]:
-        """Send a command to all responsive hosts, and return their replies."""
-        futures = self._begin(command, *args)
-        self._run.carrier.wait(futures, COMMAND_S)
-        # Skip lost hosts: their nodes are dead.
+        """Give all hosts that can answer a command, and return what they say."""
+        futures = self._hosts.broadcast(command, *args)
+        self._hosts.carrier.wait(futures, COMMAND_S)
+        # A host that is gone has nothing to say, and its nodes are dead.
         return [one.result() for one in futures if one.done() and not one.exception()]
 
     def close(self) -> None:
         """Close all feeds, because the cluster is closed."""
         self.is_closed = True
-        self._newsroom.close("this cluster is closed: make a new one, and watch that")
+        self.newsroom.close("this cluster is closed: make a new one, and watch that")
 
     def _on_close(self, token: object, feed: Feed) -> None:
-        self._newsroom.leave(feed)
+        self.newsroom.leave(feed)
         self.leave(token)
 
     def _sample(self) -> int:
         """Return the number of messages that each host samples per batch."""
         wanted = max(self._watchers.values(), default=0.0) * PACE_S
         return (
-            -(-int(wanted) // self._run.carrier.hosts) if wanted >= 1 else int(wanted)
+            -(-int(wanted) // self._hosts.carrier.hosts) if wanted >= 1 else int(wanted)
         )
 
-    def _begin(self, command: str, *args: Any) -> list[Future[Any]]:
-        """Send a command to every host; return the futures of those not paused."""
-        carrier = self._run.carrier
-        paused = self._run.paused_hosts()
-        hosts = [one for one in range(carrier.hosts) if carrier.is_up(one)]
-        futures = {host: carrier.begin(host, command, *args) for host in hosts}
-        return [future for host, future in futures.items() if host not in paused]
-
     def _tell_paused(self) -> None:
-        """Report the last snapshot of each node whose process is paused."""
-        for seat in self._run.seats:
+        """Tell of nodes whose process cannot answer what was seen before."""
+        for seat in self._hosts.seats:
             if seat.last is not None:
-                self._newsroom.hear(_news_of(seat, seat.last))
+                self.newsroom.hear(_news_of(seat, seat.last))
 
 
 def _news_of(seat: Seat, seen: NodeSnapshot) -> Any:
@@ -158,32 +149,32 @@ class Window:
     A message still in flight when the block ends is recorded only as sent.
     """
 
-    def __init__(self, run: Run, limit: int = LIMIT) -> None:
+    def __init__(self, watching: Watching, on_wire: Any, limit: int = LIMIT) -> None:
         self.limit = operator.index(limit)
         if self.limit < 1:
             reason = f"a window records at least 1 message, not {limit}"
             raise ClusterError(reason)
-        self._run = run
+        self._watching, self._on_wire = watching, on_wire
         self._sightings: list[Sighting] = []
         self._flights: list[Flight] | None = None
         self._before = self._after = 0
         self._lock = threading.Lock()
 
     def __enter__(self) -> Self:
-        watching, newsroom = self._run.watching, self._run.newsroom
+        watching, newsroom = self._watching, self._watching.newsroom
         watching.join(self)
-        newsroom.windows.append(self)
+        newsroom.windows.append(self.hear)
         self._before = sum(watching.ask("listen", self.limit))
         return self
 
     def __exit__(self, kind: Any, error: BaseException | None, trace: Any) -> None:
-        watching, newsroom = self._run.watching, self._run.newsroom
+        watching, newsroom = self._watching, self._watching.newsroom
         try:
             if error is None or isinstance(error, Exception):
                 self._after = sum(watching.ask("sent"))
                 watching.ask("flush")
         finally:
-            newsroom.windows.remove(self)
+            newsroom.windows.remove(self.hear)
             if not newsroom.windows:
                 watching.ask("unlisten")
             watching.leave(self)
@@ -200,14 +191,14 @@ class Window:
         """The first `limit` messages so far, in time order."""
         with self._lock:
             if self._flights is None:
-                names = self._run.newsroom.names
+                names = self._watching.newsroom.names
                 self._flights = pair(self._sightings, names.of_address)[: self.limit]
             return self._flights
 
     @property
     def codec(self) -> Codec:
-        """The codec that decodes the messages."""
-        codec: Codec = self._run.on_wire.codec
+        """What turns the messages' bytes into what they say."""
+        codec: Codec = self._on_wire.codec
         return codec
 
     @property

@@ -16,16 +16,17 @@ from typing import TYPE_CHECKING, Any, Literal
 
 import msgspec
 
+from p2pkit.cluster.carrier import Kind
+from p2pkit.cluster.members import Seat
 from p2pkit.cluster.options import Options, whole
-from p2pkit.cluster.run import COMMAND_S, Kind, Run, Seat
+from p2pkit.cluster.run import Run
 from p2pkit.core import Address, ClusterError, Settings, Targets, brief
 from p2pkit.observe.capture import ring
 from p2pkit.observe.capture.packets import scapy_room
 from p2pkit.observe.capture.ring import HEADER, ForbiddenPacket, Outlet, require_ours
 
 if TYPE_CHECKING:
-    from p2pkit.cluster.cluster import Cluster
-    from p2pkit.observe.capture.layers.workbench import Workbench
+    from p2pkit.observe.capture.layers.workbench import OpenSocket, Workbench
 
 
 def admit(
@@ -134,12 +135,12 @@ UDP_HEADER = struct.Struct("!HHHH")
 PLAIN, TTL, UDP = 0x45, 64, 17
 
 
-def forge(cluster: Cluster, options: Options, forged: Iterable[Any]) -> Level:
-    """Send spoofed messages; return whether they went as packets or were injected.
+def forge(run: Run, options: Options, forged: Iterable[Any]) -> Level:
+    """Send forged messages; return whether they went as packets or as messages.
 
     Raises `ForbiddenTarget` if a source or a destination is not a node of the cluster.
     """
-    encode, targets = cluster.protocol_class.codec.encode, cluster.targets
+    encode, targets = run.task.protocol_class.codec.encode, run.targets
     given: list[Any] = [forged] if hasattr(forged, "haslayer") else list(forged)
     crafted: list[bytes] = []
     if given and all(hasattr(one, "haslayer") for one in given):
@@ -155,21 +156,21 @@ def forge(cluster: Cluster, options: Options, forged: Iterable[Any]) -> Level:
             f"forge takes either Forged messages or scapy packets, not {brief(given)}"
         )
         raise ClusterError(reason)
-    if not cluster.run.is_confined and (crafted or _may_redirect(cluster, given)):
+    if not run.is_confined and (crafted or _may_redirect(run, given)):
         _require_alone(options)
-        cluster.run.is_confined = True
-    cluster.run.retarget()  # also withdraws the dialed sockets that have been closed
-    if cluster.network != "private":
-        _hand_over(cluster, letters)
+        run.is_confined = True
+    run.retarget()  # also withdraws the dialed sockets that have been closed
+    if options.network != "private":
+        _hand_over(run, letters)
         return "messages"
-    raw = cluster.open_socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW)
+    raw = run.carrier.open_socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW)
     with closing(Outlet(raw, targets)) as outlet:
         for data in crafted or [packet(*letter) for letter in letters]:
             outlet.send(data)
     return "packets"
 
 
-def _may_redirect(cluster: Cluster, forged: list[Any]) -> bool:
+def _may_redirect(run: Run, forged: list[Any]) -> bool:
     """Return whether a payload could make its receiver contact an address it names.
 
     Only our own Kademlia is known not to: it answers a query at its source.
@@ -178,7 +179,7 @@ def _may_redirect(cluster: Cluster, forged: list[Any]) -> bool:
     from p2pkit.protocols.kademlia.messages import Query
 
     are_queries = all(isinstance(one.message, Query) for one in forged)
-    return not (are_queries and cluster.protocol_class is Kademlia)
+    return not (are_queries and run.task.protocol_class is Kademlia)
 
 
 def _letter_in(data: bytes, targets: Targets) -> Letter:
@@ -204,13 +205,12 @@ def packet(source: Address, to: Address, payload: bytes) -> bytes:
     return head + ports + payload
 
 
-def _hand_over(cluster: Cluster, letters: list[Letter]) -> None:
-    run = cluster.run
+def _hand_over(run: Run, letters: list[Letter]) -> None:
     hosts = {one.address: one.host for one in run.seats if one.state == "alive"}
     orders: dict[int, list[Letter]] = {}
     for letter in letters:
         orders.setdefault(hosts[letter[1]], []).append(letter)
-    run.ask_each("forge", orders, COMMAND_S)
+    run.hosts.request_each("forge", orders)
 
 
 # Crafted packets: scapy's tools, restricted to a cluster's own nodes.
@@ -219,12 +219,11 @@ ANSWER_S = 2.0
 """Timeout for a reply; nodes on one machine need only milliseconds."""
 
 
-def workbench(cluster: Cluster) -> Workbench:
-    """Return scapy's tools for a cluster's current nodes.
+def workbench(run: Run, network: str, open_socket: OpenSocket) -> Workbench:
+    """Return scapy's tools for a cluster as it is now.
 
     Raises `ClusterError` in virtual time, where there are no packets.
     """
-    run = cluster.run
     if run.is_virtual:
         reason = (
             "virtual time has no packets, only messages: make the cluster with "
@@ -238,10 +237,9 @@ def workbench(cluster: Cluster) -> Workbench:
         )
         raise ClusterError(reason)
     bench: Workbench = scapy_room("workbench").Workbench(
-        cluster.open_socket, run.targets, cluster.protocol_class, _filter(cluster),
+        open_socket, run.targets, run.task.protocol_class, _filter(run, network),
         run.admit,
     )  # fmt: skip
-    bench.bind(cluster)
     return bench
 
 
@@ -251,9 +249,9 @@ def has_headers(packet: Any) -> bool:
     return found
 
 
-def require_private(cluster: Cluster) -> None:
-    """Raise `ClusterError` unless the cluster runs in a private network."""
-    if cluster.network != "private":
+def require_private(network: str) -> None:
+    """Raise `ClusterError` unless nothing leaves the cluster's network."""
+    if network != "private":
         reason = (
             "packets with headers of their own are sent in a private network only, "
             'which has no way out: make the cluster with network="private", or '
@@ -262,24 +260,24 @@ def require_private(cluster: Cluster) -> None:
         raise ClusterError(reason)
 
 
-def address_of(cluster: Cluster, node: int | None) -> Address:
-    """Return a node's address; raise `ClusterError` if `node` is None."""
+def address_of(run: Run, node: int | None) -> Address:
+    """Return where a node listens; raise `ClusterError` if none is named."""
     if node is None:
         reason = "name the destination node: cluster.sr1(message, node=3)"
         raise ClusterError(reason)
-    return cluster.run.seat_at(node).address
+    return run.seat_at(node).address
 
 
-def address_if(cluster: Cluster, node: int | None) -> Address | None:
-    """Return a node's address, or None if `node` is None."""
-    return None if node is None else address_of(cluster, node)
+def address_if(run: Run, node: int | None) -> Address | None:
+    """Return where a node listens, if one is named."""
+    return None if node is None else address_of(run, node)
 
 
-def _filter(cluster: Cluster) -> ring.Program | None:
-    """Return a BPF filter for this cluster's packets; None in a private network."""
-    addresses = cluster.run.addresses
-    if cluster.network == "private":
+def _filter(run: Run, network: str) -> ring.Program | None:
+    """Return what takes this cluster's packets alone, where there are others."""
+    addresses = run.addresses
+    if network == "private":
         return None
     if addresses.kind == "own":
         return ring.of_network(addresses.network)
-    return ring.of_ports(port for _, port in cluster.run.targets)
+    return ring.of_ports(port for _, port in run.targets)

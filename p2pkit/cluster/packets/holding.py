@@ -56,8 +56,8 @@ class Held:
 
 @contextmanager
 def hold(run: Run) -> Iterator[Held]:
-    """Suspend every responsive host until the block ends."""
-    paused = run.paused_hosts()
+    """Have every host that can stand still until the block ends."""
+    paused = run.hosts.paused()
     carrier = run.carrier
     futures = {
         host: carrier.begin(host, "hold")

@@ -7,16 +7,16 @@ import warnings
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import msgspec
 
+from p2pkit.cluster.hosts import COMMAND_S
 from p2pkit.cluster.packets.capture import LIMIT_BYTES, packets_at
 from p2pkit.cluster.routers.layout import Layout
 from p2pkit.cluster.routers.namespaces import program
-from p2pkit.cluster.run import COMMAND_S, Run
+from p2pkit.cluster.run import Run
 from p2pkit.core import Address, CaptureError, ClusterError, Tally
 from p2pkit.core.driver import command
 from p2pkit.faults.nat import Internet
@@ -165,7 +165,7 @@ class Routers:
         self._namespaces = msgspec.json.decode((folder / "built").read_bytes())
 
     def _tell(self, host: int) -> None:
-        homes, ask = self._layout.homes, partial(self._run.ask, timeout_s=COMMAND_S)
+        homes, ask = self._layout.homes, self._run.hosts.request
         ask(host, "route", homes, self._layout.public, self._config)
         if self._folder is not None:
             pairs = zip(homes, self._namespaces, strict=True)
@@ -217,6 +217,6 @@ class Routers:
             reason = f"{seat.name} is {seat.state}: ask a node that is alive"
             raise ClusterError(reason)
         verb = f"traversal_{what}"
-        return self._run.ask(
+        return self._run.hosts.request(
             seat.host, "call", seat.name, verb, args, {}, timeout_s=limit_s
         )

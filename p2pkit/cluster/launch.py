@@ -1,0 +1,104 @@
+"""Building a run on the backend that the options select, and shutting it down."""
+
+import os
+import shutil
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from p2pkit.cluster.carrier import Carrier, Task
+from p2pkit.cluster.machines.dask import DaskLauncher
+from p2pkit.cluster.machines.fleet import Fleet
+from p2pkit.cluster.options import Options, note_end, note_start, private_folder
+from p2pkit.cluster.processes.addresses import Addresses
+from p2pkit.cluster.processes.descriptors import require_descriptors
+from p2pkit.cluster.processes.launcher import Launcher, local_launcher
+from p2pkit.cluster.run import Run
+from p2pkit.cluster.servers import is_external
+from p2pkit.cluster.virtual import VirtualCarrier
+from p2pkit.core import ClusterError, P2PError, brief
+
+
+def require_server_options(name: str, given: dict[str, Any]) -> None:
+    """Raise `ClusterError` for an option under which faults would miss servers."""
+    needed = {"carrier": "real", "network": "private", "addresses": "own"}
+    for option in (*needed, "routers"):
+        if given[option] not in (None, needed.get(option)):
+            reason = (
+                f"{name} is an external server, which runs in real time in a network "
+                f"namespace of its own: leave out {option}={brief(given[option])}"
+            )
+            raise ClusterError(reason)
+
+
+def make_run(task: Task, options: Options) -> tuple[Run, Path | None]:
+    """Return an unopened run, and its temporary folder if it needs one."""
+    if not isinstance(options.launcher, DaskLauncher):
+        return _make_run(task, options, options.launcher)
+    if options.carrier == "virtual":
+        return _make_run(task, options, None)
+    fleet = options.launcher.connect()
+    if options.fills_cores:
+        processes = min(options.nodes, len(fleet.cores))
+        options = msgspec.structs.replace(options, processes=processes)
+    try:
+        return _make_run(task, options, fleet)
+    except BaseException:
+        fleet.close()
+        raise
+
+
+def _make_run(
+    task: Task, options: Options, given: Launcher | None
+) -> tuple[Run, Path | None]:
+    if options.carrier == "real":
+        require_descriptors(options.processes)
+    if options.folder is not None:
+        names = ("nodes", "processes", "carrier", "network")
+        facts = {name: getattr(options, name) for name in names}
+        note_start(options.folder, task, facts | (options.routers or {}))
+    virtual = options.carrier == "virtual"
+    isolated = virtual or options.network == "private"
+    addresses = Addresses(options.addresses, options.port, alone=isolated)
+    folder = None if virtual else private_folder()
+
+    def make_carrier(on_exit: Callable[[int], None]) -> Carrier:
+        if folder is None:
+            return VirtualCarrier(task)
+        from p2pkit.cluster.real import RealCarrier  # imports zmq
+
+        launcher = given or local_launcher(options.network)
+        # A signal to the host process would not reach a server's own processes.
+        one_each = options.processes == options.nodes
+        one_each &= not is_external(task.protocol_class)
+        return RealCarrier(task, options.processes, one_each, launcher, folder, on_exit)
+
+    run = Run(task, options.nodes, addresses, make_carrier)
+    run.fleet = given if isinstance(given, Fleet) else None
+    if options.overlay is not None:
+        run.names, run.linked = options.overlay
+    return run, folder
+
+
+def shut_down(run: Run, folder: Path | None, results: Path | None, owner: int) -> None:
+    """Close a run, save its results to `results`, and remove its temporary folder.
+
+    Acts only in the process `owner`: a forked child that exits must not close the run.
+    """
+    if os.getpid() != owner:
+        return
+    snapshot = None
+    try:
+        if results is not None:
+            with suppress(P2PError):  # its hosts may have exited
+                snapshot = run.snapshot(details=True)
+        run.close()
+        if results is not None:
+            log = folder and folder / "hosts.log"
+            note_end(results, run.trace, log, snapshot, run.history)
+    finally:
+        if folder is not None:
+            shutil.rmtree(folder, ignore_errors=True)

@@ -1,0 +1,93 @@
+"""The controller's record of each node, and its index of the nodes that have joined."""
+
+import threading
+from array import array
+from bisect import bisect_left
+from collections.abc import Callable, Iterable
+
+from p2pkit.cluster.carrier import MAIN
+from p2pkit.core import Address, ClusterError, Counters, Crashed
+from p2pkit.observe import NodeSnapshot
+
+
+class Seat:
+    """The controller's record of one node; it outlives the node's restarts."""
+
+    def __init__(
+        self, index: int, name: str, host: int, kind: int, on_state: Callable[..., None]
+    ) -> None:
+        self.index, self.name, self.host, self.kind = index, name, host, kind
+        self.id = self.restarts = 0
+        self.address: Address = ("", 0)
+        self._state, self._on_state = "dead", on_state
+        self.disk: bytes | None = None  # the latest result of `save`
+        self.joined = False  # whether its bootstrap succeeded; see `Run.set_joined`
+        self.crash: Crashed | None = None  # set if a bug in its class killed it
+        self.last: NodeSnapshot | None = None  # set while its process is paused
+
+    @property
+    def state(self) -> str:
+        """One of ``alive``, ``paused`` and ``dead``; setting it calls `on_state`."""
+        return self._state
+
+    @state.setter
+    def state(self, state: str) -> None:
+        self._state = state
+        self._on_state(self)
+
+    @property
+    def is_attacker(self) -> bool:
+        """Whether the node was added as an attacker."""
+        return self.kind != MAIN
+
+    def require(self, *states: str) -> None:
+        """Raise `ClusterError` unless the node is in one of these states."""
+        if self.state not in states:
+            wanted = " or ".join(states)
+            reason = f"{self.name} is {self.state}, and this needs it {wanted}"
+            raise ClusterError(reason)
+
+    def snapshot(self) -> NodeSnapshot:
+        """Return what is known about the node without querying its host."""
+        if self.last is not None:
+            return self.last
+        return NodeSnapshot(
+            self.name, self.id, self.address, self.state, (), Counters()
+        )
+
+
+class Members:
+    """The sorted indices of the nodes that are alive and have joined.
+
+    Updated incrementally, so that a restart among 100,000 nodes need not scan them all.
+    """
+
+    def __init__(self) -> None:
+        self._indices = array("i")
+        self._lock = threading.Lock()  # crashes are recorded in the control thread
+
+    def update(self, seat: Seat) -> None:
+        """Insert or remove a node according to its record."""
+        with self._lock:
+            indices = self._indices
+            at = bisect_left(indices, seat.index)
+            is_listed = at < len(indices) and indices[at] == seat.index
+            is_member = seat.joined and seat.state == "alive"
+            if is_member and not is_listed:
+                indices.insert(at, seat.index)
+            elif is_listed and not is_member:
+                del indices[at]
+
+    def now(self, but: int = -1) -> "array[int]":
+        """Return a copy, without the index `but`."""
+        indices = self._indices[:]
+        del indices[bisect_left(indices, but) : bisect_left(indices, but + 1)]
+        return indices
+
+
+def by_host(seats: Iterable[Seat]) -> dict[int, list[Seat]]:
+    """Group node records by host number."""
+    hosts: dict[int, list[Seat]] = {}
+    for one in seats:
+        hosts.setdefault(one.host, []).append(one)
+    return hosts

@@ -1,0 +1,126 @@
+"""`Node`, the handle that ``cluster[i]`` returns."""
+
+from collections.abc import Callable
+from typing import Any, Protocol
+
+from p2pkit.cluster.calls import require_verb
+from p2pkit.cluster.members import Seat
+from p2pkit.cluster.run import Run
+from p2pkit.core import Address, Counters, Id, format_address, short
+from p2pkit.core.context import verbs_of
+
+
+class _Owner(Protocol):
+    """What a handle needs of its `Cluster`, whose methods write the journal."""
+
+    _run: Run | None  # unlike `run`, still readable after closing
+
+    @property
+    def run(self) -> Run: ...
+    def call(self, *args: Any, **kwargs: Any) -> Any: ...
+    def counters_of(self, index: int) -> Counters: ...
+    def kill(self, index: int) -> None: ...
+    def stop(self, index: int) -> None: ...
+    def pause(self, index: int) -> None: ...
+    def resume(self, index: int) -> None: ...
+    def restart(self, index: int, keep_state: bool) -> None: ...
+
+
+class Node:
+    """A handle for one node, from ``cluster[i]``; it stays valid across restarts.
+
+    Every public method of the protocol is available here. A call blocks until its
+    result is ready, and accepts ``timeout_s`` in addition to its own arguments.
+
+    Examples
+    --------
+    ::
+
+        key = cluster[3].put(b"hello")
+        cluster[17].get(key, timeout_s=5)
+    """
+
+    def __init__(self, cluster: _Owner, index: int) -> None:
+        self._cluster, self._index = cluster, index
+        self._last_seat = cluster.run.seats[index]
+
+    @property
+    def _seat(self) -> Seat:
+        run = self._cluster._run  # a rewind replaces it
+        if run is not None and self._index < len(run.seats):
+            self._last_seat = run.seats[self._index]
+        return self._last_seat
+
+    @property
+    def name(self) -> str:
+        """The node's name, such as ``n03``."""
+        return self._seat.name
+
+    @property
+    def id(self) -> Id:
+        """The node's id."""
+        return Id(self._seat.id)
+
+    @property
+    def address(self) -> Address:
+        """The host and port that the node listens on."""
+        return self._seat.address
+
+    @property
+    def state(self) -> str:
+        """One of ``alive``, ``paused`` and ``dead``."""
+        return self._seat.state
+
+    @property
+    def is_attacker(self) -> bool:
+        """Whether the node was added with `Cluster.add_attackers`."""
+        return self._seat.is_attacker
+
+    @property
+    def counters(self) -> Counters:
+        """Counts of what the node sent, received and rejected since its last start."""
+        return self._cluster.counters_of(self._index)
+
+    def kill(self) -> None:
+        """Crash this node, see `Cluster.kill`."""
+        self._cluster.kill(self._index)
+
+    def stop(self) -> None:
+        """Stop this node gracefully, see `Cluster.stop`."""
+        self._cluster.stop(self._index)
+
+    def pause(self) -> None:
+        """Pause this node, see `Cluster.pause`."""
+        self._cluster.pause(self._index)
+
+    def resume(self) -> None:
+        """Resume this node, see `Cluster.resume`."""
+        self._cluster.resume(self._index)
+
+    def restart(self, keep_state: bool = True) -> None:
+        """Restart this node, see `Cluster.restart`."""
+        self._cluster.restart(self._index, keep_state=keep_state)
+
+    @property
+    def _protocol_class(self) -> type[Any]:
+        return self._cluster.run.kinds[self._seat.kind].protocol_class
+
+    def __getattr__(self, verb: str) -> Callable[..., Any]:
+        if verb.startswith("_"):
+            raise AttributeError(verb)
+        protocol_class = self._protocol_class
+        require_verb(protocol_class, verb)
+
+        def call(*args: Any, timeout_s: float | None = None, **kwargs: Any) -> Any:
+            return self._cluster.call(self._index, verb, args, kwargs, timeout_s)
+
+        call.__name__ = call.__qualname__ = verb
+        call.__doc__ = getattr(protocol_class, verb).__doc__
+        return call
+
+    def __dir__(self) -> list[str]:
+        return [*super().__dir__(), *verbs_of(self._protocol_class)]
+
+    def __repr__(self) -> str:
+        where = format_address(self.address)
+        return f"<Node {self.name} {short(self.id)} at {where}, {self.state}>"

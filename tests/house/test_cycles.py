@@ -1,0 +1,19 @@
+"""No module of the cluster package is in an import cycle."""
+
+import grimp
+import networkx as nx
+
+
+def test_no_cluster_module_is_in_an_import_cycle() -> None:
+    # grimp also counts imports inside functions and under TYPE_CHECKING.
+    graph = grimp.build_graph("p2pkit", cache_dir=None)
+    imports = nx.DiGraph(
+        (module, imported)
+        for module in graph.modules
+        for imported in graph.find_modules_directly_imported_by(module)
+    )
+    ours = {"p2pkit.cluster", *graph.find_descendants("p2pkit.cluster")}
+    groups = nx.strongly_connected_components(imports)
+
+    assert imports.has_edge("p2pkit.cluster.cluster", "p2pkit.cluster.run")
+    assert [sorted(one) for one in groups if len(one) > 1 and one & ours] == []
