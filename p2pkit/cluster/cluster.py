@@ -20,6 +20,7 @@ import msgspec
 
 from p2pkit.cluster import cells
 from p2pkit.cluster.calls import Call, CallBatch
+from p2pkit.cluster.external import is_external
 from p2pkit.cluster.joining import deviation, join, settle
 from p2pkit.cluster.launch import make_run, require_server_options, shut_down
 from p2pkit.cluster.live import flying
@@ -70,7 +71,6 @@ from p2pkit.cluster.processes.launcher import Launcher, Network
 from p2pkit.cluster.processes.programs import Spawned
 from p2pkit.cluster.routers.layout import Layout, Placement
 from p2pkit.cluster.run import Run
-from p2pkit.cluster.servers import is_external
 from p2pkit.core import (
     Address,
     ClusterError,

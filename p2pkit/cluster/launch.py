@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 
 from p2pkit.cluster.carrier import Carrier, Task
+from p2pkit.cluster.external import is_external
 from p2pkit.cluster.machines.dask import DaskLauncher
 from p2pkit.cluster.machines.fleet import Fleet
 from p2pkit.cluster.options import Options, note_end, note_start, private_folder
@@ -17,7 +18,6 @@ from p2pkit.cluster.processes.addresses import Addresses
 from p2pkit.cluster.processes.descriptors import require_descriptors
 from p2pkit.cluster.processes.launcher import Launcher, local_launcher
 from p2pkit.cluster.run import Run
-from p2pkit.cluster.servers import is_external
 from p2pkit.cluster.virtual import VirtualCarrier
 from p2pkit.core import ClusterError, P2PError, brief
 

@@ -17,10 +17,10 @@ from typing import Any, NamedTuple, Protocol, Self
 import msgspec
 
 from p2pkit.cluster.carrier import NodeCrashed
+from p2pkit.cluster.external import NO_CLOCK, is_external
 from p2pkit.cluster.live.journal import recorded
 from p2pkit.cluster.options import require_rules
 from p2pkit.cluster.run import Run
-from p2pkit.cluster.servers import NO_CLOCK, is_external
 from p2pkit.core import Address, ClusterError, P2PError, Rng, Timer, brief
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Flapping, Link, OneWayCut, Partition, Rule

@@ -229,7 +229,7 @@ class Run:
             return
         reason = (
             "network faults cannot be applied to what spawned programs send "
-            f"({', '.join(programs)}): run them as nodes with p2pkit.cluster.Server, "
+            f"({', '.join(programs)}): run them as nodes with p2pkit.harness.Server, "
             "or pass exempt=True to spawn to apply faults only to what nodes send"
         )
         if len(programs) > 1:

@@ -1,7 +1,7 @@
 """A minimal HTTP/1.1 for trackers, BOINC projects and file transfers.
 
 Source: RFC 9110 and RFC 9112. Simplified: a message is buffered whole, and its body is
-delimited by Content-Length. ``services/web.py`` serves bodies of any size.
+delimited by Content-Length. ``systems/web.py`` serves bodies of any size.
 """
 
 from __future__ import annotations

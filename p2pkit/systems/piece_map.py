@@ -2,9 +2,9 @@
 
 
 def row(pieces: int, count: int, width: int = 100) -> str:
-    """Return pieces as letters to look at, each for a stretch of them.
+    """Return a piece bitmask as a text bar, one character per range of pieces.
 
-    The fuller, the darker: none, up to a third, up to two, more, all.
+    Darker means fuller: none, up to a third, up to two thirds, more, all.
 
     Examples
     --------

@@ -17,7 +17,7 @@ from tests.sizes import large, thorough
 
 LIFEGUARD = {"local_health": True, "confirmations": True, "buddy": True}
 PATIENT = {"hearsay": True, "suspicion_mult": 5}
-"""As in the paper on Lifeguard: its alpha is 5, and its beta 6."""
+"""The settings of the Lifeguard paper: alpha is 5, and beta is 6."""
 NO_LIFEGUARD = dict.fromkeys(LIFEGUARD, False)
 
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from p2pkit.harness.zoo import BUGS, WHOLE, Sharer, without
+from p2pkit.harness.zoo import BUGS, WHOLE, without
 from p2pkit.protocols import PROTOCOLS, describe
+from p2pkit.systems.bittorrent.trial import Sharer
 
 SEEDS = 200
 TAKEN_OUT = [(protocol, name) for protocol, names in BUGS.items() for name in names]

@@ -47,7 +47,7 @@ OURS = (
     *with_moved([LABS, "p2pkit.core", "p2pkit.faults", "p2pkit.protocols"]),
     *protocol_packages(),
 )
-"""Rooms of the kit that student code may import."""
+"""Packages of p2pkit that student code may import."""
 
 LAZY_IMPORTERS = ("p2pkit", "p2pkit._aliases", "p2pkit.protocols", "lazy_loader")
 """Modules that import on behalf of a cell, when it asks for one of their names."""

@@ -223,7 +223,7 @@ def _kept(value: Any, size: list[int]) -> Any:
 
 
 def _given(value: Any, cluster: _Replayable) -> Any:
-    """Return an argument as the call takes it: the inverse of `_kept`."""
+    """Restore an argument for a replay: the inverse of `_kept`."""
     kind = type(value)
     if kind in (list, tuple):
         return kind([_given(one, cluster) for one in value])
@@ -250,7 +250,7 @@ def spans(from_s: float, to_s: float) -> Iterator[float]:
 
 
 def why_not_repeatable(cluster: _Replayable, until_s: float) -> str:
-    """Return why the journal does not lead to a time of the run; empty if it does."""
+    """Return why the journal cannot replay up to `until_s`; empty if it can."""
     if not cluster.journal.is_complete:
         return (
             f"the run has made {cluster.journal.count:,} calls, and its journal keeps "
@@ -266,7 +266,7 @@ def why_not_repeatable(cluster: _Replayable, until_s: float) -> str:
 
 
 def replay(cluster: _Replayable, twin: _Replayable, at_s: float, keep: int) -> None:
-    """Bring a new cluster to where another one was at a time.
+    """Replay the journal of `cluster` on the new cluster `twin`, up to `at_s`.
 
     Calls made at that time or later are left out, except for the first `keep`. A
     protocol's method that was under way is started; for any other call that was, the

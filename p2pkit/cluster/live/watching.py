@@ -81,10 +81,10 @@ class Watching:
                 self._hosts.carrier.begin(host, "watch", self._sample())
 
     def ask(self, command: str, *args: Any) -> list[Any]:
-        """Give all hosts that can answer a command, and return what they say."""
+        """Send a command to all responsive hosts, and return their replies."""
         futures = self._hosts.broadcast(command, *args)
         self._hosts.carrier.wait(futures, COMMAND_S)
-        # A host that is gone has nothing to say, and its nodes are dead.
+        # Skip lost hosts: their nodes are dead.
         return [one.result() for one in futures if one.done() and not one.exception()]
 
     def close(self) -> None:
@@ -104,7 +104,7 @@ class Watching:
         )
 
     def _tell_paused(self) -> None:
-        """Tell of nodes whose process cannot answer what was seen before."""
+        """Report the last snapshot of each node whose process is paused."""
         for seat in self._hosts.seats:
             if seat.last is not None:
                 self.newsroom.hear(_news_of(seat, seat.last))
@@ -197,7 +197,7 @@ class Window:
 
     @property
     def codec(self) -> Codec:
-        """What turns the messages' bytes into what they say."""
+        """The codec that decodes the messages."""
         codec: Codec = self._on_wire.codec
         return codec
 

@@ -250,7 +250,7 @@ def has_headers(packet: Any) -> bool:
 
 
 def require_private(network: str) -> None:
-    """Raise `ClusterError` unless nothing leaves the cluster's network."""
+    """Raise `ClusterError` unless the cluster runs in a private network."""
     if network != "private":
         reason = (
             "packets with headers of their own are sent in a private network only, "
@@ -261,7 +261,7 @@ def require_private(network: str) -> None:
 
 
 def address_of(run: Run, node: int | None) -> Address:
-    """Return where a node listens; raise `ClusterError` if none is named."""
+    """Return a node's address; raise `ClusterError` if `node` is None."""
     if node is None:
         reason = "name the destination node: cluster.sr1(message, node=3)"
         raise ClusterError(reason)
@@ -269,12 +269,12 @@ def address_of(run: Run, node: int | None) -> Address:
 
 
 def address_if(run: Run, node: int | None) -> Address | None:
-    """Return where a node listens, if one is named."""
+    """Return a node's address, or None if `node` is None."""
     return None if node is None else address_of(run, node)
 
 
 def _filter(run: Run, network: str) -> ring.Program | None:
-    """Return what takes this cluster's packets alone, where there are others."""
+    """Return a BPF filter for this cluster's packets; None in a private network."""
     addresses = run.addresses
     if network == "private":
         return None

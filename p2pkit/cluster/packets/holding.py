@@ -56,7 +56,7 @@ class Held:
 
 @contextmanager
 def hold(run: Run) -> Iterator[Held]:
-    """Have every host that can stand still until the block ends."""
+    """Suspend every responsive host until the block ends."""
     paused = run.hosts.paused()
     carrier = run.carrier
     futures = {

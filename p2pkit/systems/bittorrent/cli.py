@@ -84,7 +84,7 @@ class Problems:
         self._shown: dict[str, str] = {}
 
     def __call__(self, source: str, problem: str, is_lasting: bool) -> None:
-        """Handle a report; see `services.trackers.Report`."""
+        """Handle a report; see `systems.bittorrent.service.trackers.Report`."""
         (self.lasting.add if is_lasting else self.lasting.discard)(source)
         if problem and self._shown.get(source) != problem:
             line = f"{source[:200]}: {problem}"  # both are untrusted input

@@ -46,7 +46,7 @@ MAX_DEADLINES = 1000
 
 @dataclass(frozen=True)
 class Report:
-    """The results and statistics of one batch; `view.systems.boinc` plots it."""
+    """The results and statistics of one batch; `systems.boinc.pictures` plots it."""
 
     units: list[Unit] = field(repr=False)  # in the order of the inputs
     hosts: list[Host] = field(repr=False)

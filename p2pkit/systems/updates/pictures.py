@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def patched(times_s: Mapping[str, Sequence[float]], ax: Axes | None = None) -> Axes:
-    """Draw the share of machines that have a patch, from when each got it, by way."""
+    """Plot the share of machines patched over time, one curve per delivery method."""
     ax = ax or axes()
     for (way, times), (color, _, dashes) in zip(times_s.items(), cycle(LINES)):
         came_s = [0.0, *sorted(filter(isfinite, times))]

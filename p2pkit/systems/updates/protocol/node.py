@@ -45,7 +45,7 @@ FORMAT = 1
 
 
 class Store:
-    """An in-memory block store; ``services/updates.py`` has one on disk."""
+    """An in-memory block store; ``systems/updates/service.py`` has one on disk."""
 
     def __init__(self) -> None:
         self._blocks: dict[bytes, dict[int, bytes]] = {}
