@@ -1,4 +1,4 @@
-"""Overlays made by hand, for oracles and pictures to look at."""
+"""Hand-built overlays for testing oracles and plots."""
 
 import random
 
@@ -10,7 +10,7 @@ from p2pkit.observe.check import closest
 
 
 class FakeNode:
-    """Answers lookups as a function says."""
+    """A node that delegates lookups to a given function."""
 
     def __init__(self, lookup, k):
         self.lookup, self._k = lookup, k
@@ -20,7 +20,7 @@ class FakeNode:
 
 
 class FakeCluster:
-    """Ideal Kademlia tables over seeded ids; tests then break what they want."""
+    """Ideal Kademlia routing tables over seeded ids, for tests to corrupt."""
 
     def __init__(self, count=40, k=4, seed=1):
         rng = random.Random(seed)
@@ -32,7 +32,7 @@ class FakeCluster:
         self.tables = {one: self._ideal(one) for one in self.ids}
 
     def _ideal(self, own):
-        """Return its buckets: one a branch, the nearest k of each."""
+        """Return the ideal buckets of node `own`: one per subtree, k contacts each."""
         ids, tops, low, width = sorted(self.ids), [], 0, 2**160
         while sum(low <= one < low + width for one in ids) > self.k:
             width //= 2

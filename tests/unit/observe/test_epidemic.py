@@ -1,4 +1,4 @@
-"""What became of a rumor, from records and counters alone."""
+"""Statistics of a rumor's spread, computed from trace records and counters."""
 
 from math import isnan
 
@@ -14,7 +14,7 @@ RUMOR = b"r"
 
 
 class Heard(Event, frozen=True):
-    """What another protocol may report."""
+    """A rumor event from a different protocol."""
 
     rumor: bytes
     sender: tuple[str, int] | None

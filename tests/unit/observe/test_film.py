@@ -1,4 +1,4 @@
-"""Films and frames: folding them is what happened, whatever was merged or let go."""
+"""Replaying frames reproduces the scene, even after merging or evicting frames."""
 
 import msgspec
 import pytest
@@ -48,7 +48,7 @@ NOTES = st.builds(
 
 @st.composite
 def frame_lists(draw):
-    """Frames in order, each a true change of the one before."""
+    """Generate a sequence of frames, each a valid delta from the previous one."""
     frames, at_s, edges = [], 0.0, set()
     for number in range(1, draw(st.integers(1, 6)) + 1):
         at_s += draw(st.floats(0, 1))
@@ -81,7 +81,7 @@ def folded(frames):
 
 
 def by_hand(frames):
-    """The same from the definition: what was last said of each thing holds."""
+    """Compute the expected scene directly: the last update of each item wins."""
     nodes, edges, notes = {}, {}, {}
     for frame in frames:
         nodes |= {one.name: one for one in frame.nodes}
@@ -98,7 +98,7 @@ def by_hand(frames):
 
 
 def messages(frames):
-    """Count the messages that frames tell of, as marks or let go."""
+    """Count the messages in frames, whether kept as marks or dropped."""
     marks = [mark for frame in frames for mark in frame.marks]
     return sum(mark.kind == "message" for mark in marks) + sum(
         frame.let_go for frame in frames

@@ -1,4 +1,4 @@
-"""Flights: sightings of both ends are put together, whatever got lost or came twice."""
+"""Send and receive records are paired into flights despite loss and duplication."""
 
 import random
 
@@ -78,7 +78,7 @@ def test_every_message_of_a_busy_pair_finds_its_other_end(seed):
     truth, seen = [], []
     for number in range(200):
         at_s = number * 0.01
-        data = bytes([rng.randrange(3)])  # many are alike
+        data = bytes([rng.randrange(3)])  # many identical payloads
         is_lost = rng.random() < 0.5
         arrival = lost(at_s, "loss", data) if is_lost else heard(at_s + 0.004, data)
         seen += [sent(at_s, data), arrival]

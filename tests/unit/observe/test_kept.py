@@ -1,4 +1,4 @@
-"""A run that was kept is seen, checked and judged later as it was."""
+"""A saved run can be reopened, drawn and checked with the same results."""
 
 from __future__ import annotations
 

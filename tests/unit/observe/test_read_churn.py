@@ -1,4 +1,4 @@
-"""A churn trace gives the sessions that were measured, or an error with the cause."""
+"""`read_churn` returns a trace's sessions, or raises an error that names the cause."""
 
 import json
 from math import inf

@@ -1,4 +1,4 @@
-"""A capture that goes on, or was never finished, is read as the ring wrote it."""
+"""A running or unfinished capture is read from its raw ring-buffer blocks."""
 
 import struct
 from pathlib import Path
@@ -14,7 +14,7 @@ HEAD_BYTES = 48
 
 
 def ring_block(frames: list[bytes]) -> bytes:
-    """Return a block of a ring, as the kernel lays it out."""
+    """Return a ring-buffer block in the kernel's layout."""
     body = b""
     for number, frame in enumerate(frames):
         step = (PACKET_HEAD.size + len(frame) + 15) // 8 * 8

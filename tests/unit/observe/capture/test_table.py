@@ -1,4 +1,4 @@
-"""The table has a row a packet, its nodes by name, its messages by their class."""
+"""The packet table has one row per packet, with node names and message types."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""A tap notes what its nodes exchange with the kernel, and the notes become packets."""
+"""A tap records its nodes' socket I/O, and the records are merged into packets."""
 
 import resource
 
@@ -30,7 +30,7 @@ def tap_to(path, limit_bytes=1 << 20, inside="127.5."):
 
 
 def kernel(data, to):
-    """Take every datagram."""
+    """Accept every datagram, like a successful ``sendto``."""
     return len(data)
 
 
@@ -118,7 +118,7 @@ def test_a_file_that_was_cut_keeps_every_whole_batch(path):
     whole = path.read_bytes()
     path.write_bytes(whole[:-1])
 
-    # One of the notes of the first batch tells the ends of the flow.
+    # One record of the first batch holds the flow's endpoints.
     assert len(notes_in(path)) in (tap.FLUSH_NOTES - 1, tap.FLUSH_NOTES * 2 - 1)
     path.write_bytes(b"")
     assert notes_in(path) == []
@@ -158,7 +158,7 @@ def test_a_stream_is_opened_carries_and_ends_as_on_a_wire(path, out):
     here = (HERE[0], 50_000)
     file = tap_to(path)
     file.opened(here, THERE, 1, is_ours=True)
-    file.opened(here, THERE, 2, is_ours=False)  # the other end of the same
+    file.opened(here, THERE, 2, is_ours=False)  # the same stream's other end
     file.wrote(here, THERE, b"question")
     file.read(here, THERE, b"question")
     file.wrote(THERE, here, b"answer")

@@ -1,4 +1,4 @@
-"""A quick look at bytes and the protocol's own codec say the same type."""
+"""The fast classifier and the protocol's codec agree on each message's type."""
 
 import random
 from typing import Any

@@ -1,4 +1,4 @@
-"""The table's fast path and scapy's layers name every message of a sample alike."""
+"""The table's fast classifier and the scapy layers agree on the sample captures."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def gnutella_kind(message: Any) -> str:
 
 
 def streamed(packets: Packets, starts: tuple[type[Packet], ...]) -> list[Packet]:
-    """Return every message that scapy's session finds in streams."""
+    """Return every message that scapy's TCP session reassembles."""
     session, found = TCPSession(), []
     for packet in packets[:]:
         whole = session.process(packet)

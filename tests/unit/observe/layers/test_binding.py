@@ -1,4 +1,4 @@
-"""Layers are bound to ports at the front, and leave no trace when unbound."""
+"""Port bindings take precedence over scapy's own, and unbinding removes them."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ def test_layers_of_the_kit_are_made_once() -> None:
 
 
 class Wire:
-    """A codec that nobody knows."""
+    """A codec with no registered layers."""
 
 
 class Stranger:

@@ -1,4 +1,4 @@
-"""One packet of a capture is dissected when it is asked for, by what its note says."""
+"""Packets are dissected on demand, with the protocol in the capture's metadata."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""No crafted packet leaves for what is no node, however it is built."""
+"""A crafted packet is only ever sent to a cluster node, however it is built."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ from scapy.volatile import RandIP
 PORT = 6881
 ONE, OTHER, OWN = ("127.1.0.1", PORT), ("127.1.1.1", PORT), ("127.0.0.1", 40_000)
 OUTSIDE = "192.0.2.1"
-"""A documentation address: nobody's."""
+"""An address reserved for documentation (RFC 5737)."""
 
 TARGETS = Targets([ONE, OTHER])
 
 
 class Sink:
-    """A raw socket that keeps what would have left, and where to."""
+    """A fake raw socket that records each packet and its destination."""
 
     def __init__(self) -> None:
         self.sent: list[tuple[bytes, Any]] = []
@@ -101,7 +101,7 @@ FORBIDDEN = {
 
 
 def sent(packet: Packet) -> list[tuple[bytes, Any]]:
-    """Return what leaves of a packet that is built and looked at."""
+    """Pass a packet through an `Outlet` and return what reached the socket."""
     sink = Sink()
     outlet = Outlet(sink, TARGETS, [OWN])  # type: ignore[arg-type]
     outlet.send(bytes(packet))

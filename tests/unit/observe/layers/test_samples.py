@@ -1,4 +1,4 @@
-"""The captures that come with the kit are small, whole, and dissected to the end."""
+"""The bundled sample captures are small, complete and fully dissected."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ JUDGED = {
     "kademlia": ("udp && !bt-dht",),
     "gnutella": ("_ws.expert.group == 0x07000000", "-d", "tcp.port==6346,gnutella"),
 }
-"""What Wireshark knows, and what it is not to say."""
+"""Per sample, a display filter that must match nothing, then tshark options."""
 
 
 def test_there_is_a_sample_for_everything_that_makes_one() -> None:

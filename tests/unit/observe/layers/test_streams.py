@@ -1,4 +1,4 @@
-"""Streams are cut into messages by scapy's own session as by the kit's framing."""
+"""Scapy's TCP session splits streams into the same messages as p2pkit's framing."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def segments(data: bytes, most: int) -> list[Packet]:
 
 
 def messages(packets: list[Packet]) -> list[bytes]:
-    """Return what a session finds; several messages of one segment are stacked."""
+    """Return the reassembled messages, splitting those stacked in one segment."""
     session, found = TCPSession(), []
     for packet in packets:
         whole = session.process(packet)

@@ -1,4 +1,4 @@
-"""Each layer has a test file that passes under scapy's runner, as in its contrib."""
+"""Each layer has a ``.uts`` file that passes under UTscapy, as in scapy's contrib."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ FILES = sorted((ROOT / "tests" / "data" / "layers").glob("*.uts"))
 
 
 def run(paths: list[Path], folder: Path) -> subprocess.CompletedProcess[str]:
-    """Run test files in one process; starting it is what takes time."""
+    """Run all test files in one process, since startup dominates the run time."""
     campaign = folder / "campaign.json"
     files = [str(path) for path in paths]
     campaign.write_text(json.dumps({"testfiles": files, "format": "text"}))
