@@ -1,4 +1,4 @@
-"""Live shows and rollouts in virtual time; name parts for some of them alone."""
+"""Live streaming and software rollouts in virtual time; name parts to select them."""
 
 from __future__ import annotations
 

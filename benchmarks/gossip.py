@@ -1,10 +1,10 @@
-"""Gossip messages a second on sockets, and a thousand sites in virtual time.
+"""Gossip messages per second on sockets, and a thousand sites in virtual time.
 
 Run as ``python -m benchmarks.gossip``; prints JSON lines. A message counts once:
-encoded and sent, received and decoded. On UDP all nodes run in one process on one
-core, and tell rumors that nobody ever loses interest in, with an answer to each
-telling; a bare ping over the same socket and codec is measured beside it, in turns.
-The same rumors are told in virtual time, where CPU time counts.
+encoded and sent, received and decoded. On UDP all nodes run in one process on one core
+and spread rumors that never expire, with a reply to each push. A bare ping over the
+same socket and codec is measured in alternation as a baseline. The same rumors are also
+spread in virtual time, measured in CPU time.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ RUNS = 5
 NODES = 16
 RUMORS = 8
 ROUND_S = 0.002
-"""So short that nodes are always behind: the next round waits for the last one."""
+"""Round interval; so short that each round starts as soon as the last one ends."""
 
 MESSAGES = 60_000
 LIMIT_S = 60.0
@@ -35,7 +35,7 @@ SITES = 1000
 
 
 def gossip() -> float:
-    """Return the gossip messages a second of wall time over loopback UDP."""
+    """Return gossip messages per second of wall time over loopback UDP."""
 
     async def run() -> float:
         config = Rumor.Config(forget="never", round_s=ROUND_S, max_rounds=1_000_000)
@@ -62,7 +62,7 @@ def gossip() -> float:
 
 
 def pings() -> float:
-    """Return the same for pings, which is what the driver can do."""
+    """Return the rate of bare pings, which is the driver's upper limit."""
 
     async def run() -> float:
         async with Network(seed=7) as network:
@@ -79,11 +79,11 @@ def pings() -> float:
 
 
 def virtual() -> float:
-    """Return the gossip messages a second of CPU time in virtual time."""
+    """Return gossip messages per second of CPU time in virtual time."""
     world = World(Rumor, 200, 7, forget="never", max_rounds=1_000_000)
     for number in range(RUMORS):
         world.nodes[number].protocol.publish(b"rumor %d" % number)
-    world.sim.advance(20 * world.config.round_s)  # everybody knows them
+    world.sim.advance(20 * world.config.round_s)  # until all nodes have them
     nodes: list[Node] = list(world.nodes)
     before, began_s = received(nodes), time.process_time()
     world.sim.advance(20 * world.config.round_s)
@@ -104,7 +104,7 @@ def thousand_sites(mode: str, k: int) -> tuple[float, float, int]:
 
 
 def main() -> None:
-    """Print every figure."""
+    """Run all measurements and print the results."""
     rates: dict[Callable[[], float], list[float]] = {gossip: [], pings: []}
     for _ in range(RUNS):
         for measure, runs in rates.items():

@@ -1,13 +1,13 @@
-"""Grading: how long a class of three hundred takes, with two jobs.
+"""Time to grade a class of three hundred students with two parallel jobs.
 
-The class is what a teacher downloads: a third of it each from Moodle, Canvas and
-Blackboard. Of a hundred students forty have solved lab 1, forty have made one of the
-mistakes of its own collection, sixteen have changed nothing, two hand in a broken file,
-and two a loop that never ends; some are late, some hand in again. All checks are made,
-each notebook is run by nbval, and each submission must earn what it earns alone.
+The input mimics a teacher's download: a third each from Moodle, Canvas and Blackboard.
+Of a hundred students, forty solved lab 1, forty made one of the lab's known mistakes,
+sixteen changed nothing, two submit a broken file, and two an infinite loop; some are
+late, and some resubmit. All checks run, each notebook is executed by nbval, and each
+submission must get the same score as when graded alone.
 
-A part of the class says the same of all, in less time: ``python -m benchmarks.grading
-30`` has thirty students of that mix.
+A smaller class gives an estimate in less time: ``python -m benchmarks.grading 30``
+grades thirty students with the same mix.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ LOOPS = {
     "push": ("def hear(self, news):\n", ("1.", "5.1", "5.2", "5.3")),
     "monger": ("def on_round(self):\n", ("2.", "3.", "4.")),
 }
-"""Where somebody's loop begins, by cell, and which checks it costs."""
+"""By cell: where the infinite loop is inserted, and which checks then fail."""
 
 
 class Handed(NamedTuple):
-    """What somebody hands in, and what it is worth; None if it cannot be graded."""
+    """A submission and its expected points; None if it cannot be graded."""
 
     kind: str
     text: str
@@ -47,11 +47,11 @@ class Handed(NamedTuple):
 
 
 def main(students: int = STUDENTS, jobs: int = JOBS) -> None:
-    """Grade a class, and print what it took."""
+    """Grade a class and print how long it took."""
     with tempfile.TemporaryDirectory() as place:
         folder = Path(place)
         kinds = list(_kinds(Course("labs")))
-        # So many steps apart that a part of a class is as mixed as all of it.
+        # The stride gives a small class the same mix as the full one.
         worth = [kinds[number * 37 % len(kinds)] for number in range(students)]
         _hand_in(folder, worth)
         began_s = time.monotonic()
@@ -78,7 +78,7 @@ def main(students: int = STUDENTS, jobs: int = JOBS) -> None:
 
 
 def _grade(folder: Path, jobs: int) -> int:
-    """Call the command as a teacher does; return its status."""
+    """Run ``p2pkit grade`` and return its exit status."""
     secret = os.environ | {"P2PKIT_COURSE_SECRET": "of the benchmark"}
     command = [sys.executable, "-m", "p2pkit.cli", "grade", str(folder / "download")]
     command += ["--roster", str(folder / "class.csv"), "--jobs", str(jobs)]
@@ -87,7 +87,7 @@ def _grade(folder: Path, jobs: int) -> int:
 
 
 def _kinds(course: Course) -> Iterator[Handed]:
-    """Yield a hundred submissions, as mixed as those of a class."""
+    """Yield a hundred submissions with the mix of a typical class."""
     source = course.source(SLUG)
     solved, stub = released(source), json.dumps(released(source))
     for theirs, ours in zip(solved.cells, source.cells, strict=True):
@@ -109,7 +109,7 @@ def _kinds(course: Course) -> Iterator[Handed]:
 
 
 def _looping(source: Any, solved: Any, name: str) -> Handed:
-    """Return a solution with a loop that never ends in one of its methods."""
+    """Return a solution with an infinite loop in one of its methods."""
     notebook = json.loads(json.dumps(solved))
     head, lost = LOOPS[name]
     for cell in notebook["cells"]:
@@ -124,12 +124,12 @@ def _looping(source: Any, solved: Any, name: str) -> Handed:
 
 
 def _number(mark: dict[str, Any]) -> str:
-    """Return the number of a check by the name of its cell, such as ``check-1-2``."""
+    """Return a check's number from the name of its cell, such as ``check-1-2``."""
     return str(mark["grade_id"]).removeprefix("check-").replace("-", ".")
 
 
 def _hand_in(folder: Path, worth: list[Handed]) -> None:
-    """Write a class's download, and its roster; every seventh has handed in twice."""
+    """Write the submissions and the roster; every seventh student submits twice."""
     rows = ["id,name,SIS number"]
     download = folder / "download"
     for number, one in enumerate(worth):
@@ -144,7 +144,7 @@ def _hand_in(folder: Path, worth: list[Handed]) -> None:
 
 
 def _name(number: int, student: str, attempt: int) -> str:
-    """Return what one of three platforms calls an attempt of a student."""
+    """Return the file name that one of three platforms gives to an attempt."""
     late, file = "_LATE" * (number % 5 == 0), f"{SLUG}{f'-{attempt}' * bool(attempt)}"
     day = f"2026-11-{5 + attempt:02}-10-22-33"
     whose = f"Student{number:03} Of This Class_{7000 + number}"

@@ -1,7 +1,7 @@
-"""Consistent hashing: the figures of the papers beside ours, and what an owner costs.
+"""Consistent hashing: our results against the papers', and the cost of a lookup.
 
-Shares and moves are the same for the same seeds on every machine. Times are this
-machine's: compare the ways, which were measured in the same run, and not the numbers.
+Shares and moved keys are the same on every machine for the same seeds. Times depend on
+the machine: compare the schemes within one run, not the absolute numbers.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from p2pkit.protocols.hashing import Jump, Maglev, Rendezvous, Ring, jump, some_
 
 GATE = 0.10
 PUBLISHED = {1: 1.02, 10: 0.315, 100: 0.101, 1000: 0.032}
-"""Standard deviation of a share at 1,000 nodes, by points a node: a re-run."""
+"""Standard deviation of a share at 1,000 nodes, by points per node; from a re-run."""
 
 VECTORS = {
     (1, 1): 0, (42, 57): 43, (0xDEAD10CC, 1): 0, (0xDEAD10CC, 666): 361,
@@ -33,7 +33,7 @@ REPEATS, KEYS = 7, 2000
 
 
 def near(name: str, paper: float, ours: float) -> None:
-    """Report a figure that is to lie within the gate of the published one."""
+    """Report whether a result is within `GATE` of the published value."""
     ok = abs(ours - paper) <= GATE * paper
     figure(name, f"{paper:.4f} ± {GATE:.0%}", f"{ours:.4f}", ok=ok)
 
@@ -52,7 +52,7 @@ def shares() -> None:
 
 
 def moves() -> None:
-    """Compare what moves with the least that has to."""
+    """Compare the fraction of keys that move with the theoretical minimum."""
     rows = []
     for way in WAYS:
         settings = {"points": 1000} if way is Ring else {}
@@ -90,7 +90,7 @@ def microseconds(call: Callable[[], Any], per: int) -> float:
 
 
 def speed() -> None:
-    """Time an owner and the building, for each way, by number of nodes."""
+    """Time owner lookup and construction for each scheme, by number of nodes."""
     keys, rows = some_keys(KEYS, 7), []
     for nodes in (10, 100, 1000):
         for way in WAYS:

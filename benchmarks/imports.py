@@ -1,7 +1,7 @@
-"""How long a person waits for ``p2pkit --help`` and for ``import p2pkit``.
+"""Start-up time of ``p2pkit --help`` and of ``import p2pkit``.
 
-Medians over fresh processes, of which the first is not counted: it fills the
-machine's file cache. What a bare interpreter takes is reported beside them.
+Medians over fresh processes; the first is not counted, because it fills the file cache.
+The start-up time of a bare interpreter is reported for comparison.
 """
 
 from __future__ import annotations

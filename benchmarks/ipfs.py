@@ -1,4 +1,4 @@
-"""IPFS: what an inserted byte changes, and our transfers beside kubo's own.
+"""IPFS: chunks changed by an inserted byte, and transfer times compared with kubo.
 
 A transfer is a whole command, from its start to the file on disk: ``ipfs get`` with a
 daemon that is connected already, or ``p2pkit get``, which starts Python and connects.
@@ -23,7 +23,7 @@ P2PKIT = sys.executable, "-m", "p2pkit"
 
 
 def chunkers() -> None:
-    """Count the new chunks of 100 MB with a byte in front."""
+    """Count the chunks that change when one byte is prepended to 100 MB."""
     data = Random(7).randbytes(100 * MB)
     for cut, target in ((by_size, "all"), (by_content, "at most 2")):
         began_s = time.process_time()

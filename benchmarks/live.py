@@ -1,8 +1,8 @@
-"""How smooth a live view is: animation frames a second, and how late marks are.
+"""Smoothness of the live view: frames per second, and the lag of marks.
 
-In headless Chromium, which draws in software, on the page and in JupyterLab, while 20
-batches of marks a second arrive: made up, four edges a node. And for a cluster of real
-processes, from the moment a message was sent to the frame that shows it.
+Measured in headless Chromium with software rendering, on the page and in JupyterLab,
+with 20 synthetic batches of marks per second and four edges per node. For a cluster of
+real processes, lag runs from sending a message to the frame that shows it.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from p2pkit.protocols import Kademlia
 from tests.browser.lab import Lab, Notebook
 
 LEAST_HZ = {250: 55, 500: 50, 1000: 40, 2000: 25}
-"""Frames a second to reach, by nodes."""
+"""Target frames per second, by number of nodes."""
 
 LATE_MS, LATE_NODES = 100, 500
 FIRST_S, FIRST_NODES = 2.0, 1000
@@ -62,14 +62,14 @@ def chromium() -> Iterator[Any]:
 
 
 def measure(tab: Any) -> dict[str, float]:
-    """Return the medians of a few spans."""
+    """Return the median frame rate and lag over a few intervals."""
     tab.wait_for_timeout(WARM_MS)
     spans = [tab.evaluate(MEASURE, SPAN_MS) for _ in range(SPANS)]
     return {key: statistics.median(one[key] for one in spans) for key in spans[0]}
 
 
 def on_page(browser: Any, overlay: Any, *, wall: bool) -> tuple[float, Any]:
-    """Open a page on an overlay; return the seconds to its first picture, and it."""
+    """Open a live view; return the seconds to the first frame, the tab and the view."""
     view = watch(overlay, where="browser", show=False)
     tab = browser.new_page(viewport={"width": 1100, "height": 820})
     began = time.perf_counter()
@@ -92,7 +92,7 @@ def pages(browser: Any) -> Iterator[dict[str, Any]]:
 
 def notebooks(browser: Any) -> Iterator[dict[str, Any]]:
     """Measure the widget in JupyterLab at each size, while a cell blocks."""
-    os.environ["PYTHONPATH"] = os.getcwd()  # kernels find the made-up overlay here
+    os.environ["PYTHONPATH"] = os.getcwd()  # kernels import the synthetic overlay here
     with tempfile.TemporaryDirectory() as folder, Lab(Path(folder)) as lab:
         for nodes in LEAST_HZ:
             name = f"nodes-{nodes}.ipynb"
@@ -114,7 +114,7 @@ def notebooks(browser: Any) -> Iterator[dict[str, Any]]:
 
 
 def minute(browser: Any) -> dict[str, Any]:
-    """Measure whether marks come later and later over a minute."""
+    """Measure whether the lag of marks grows over a minute."""
     _, (tab, view) = on_page(browser, Overlay(LATE_NODES), wall=True)
     lags_ms = []
     began = time.perf_counter()
@@ -126,7 +126,7 @@ def minute(browser: Any) -> dict[str, Any]:
 
 
 def real(browser: Any, nodes: int) -> dict[str, Any]:
-    """Measure a cluster of processes, whose nodes look up keys all the while."""
+    """Measure a cluster of processes whose nodes look up keys continuously."""
     with Cluster(
         Kademlia, nodes=nodes, processes=2, seed=7, progress="none"
     ) as cluster:
@@ -144,7 +144,7 @@ def real(browser: Any, nodes: int) -> dict[str, Any]:
 
 
 def judge(found: dict[str, Any]) -> None:
-    """Report what there is a figure to reach for."""
+    """Report each measurement that has a target."""
     face, nodes = found["face"], found["nodes"]
     where = f"{face}, {nodes} nodes"
     if "hz" in found:

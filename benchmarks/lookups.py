@@ -1,12 +1,12 @@
-"""How good lookups are, in virtual time: exact, short, and quick beside dead nodes.
+"""Lookup accuracy, length, and latency with dead nodes, in virtual time.
 
-Tables are filled by joining and one round of upkeep, nothing is wired by hand. Then
-random keys are looked up from random nodes, and each answer is compared with the k
-closest of all living nodes by brute force.
+Routing tables are filled by joining and one round of maintenance, not by hand. Then
+random keys are looked up from random nodes, and each result is compared with the k
+closest live nodes, found by brute force.
 
-Definitions: *messages* are the requests of one lookup, without repeats and replies;
-*hops* are referrals until the nearest node was known to be asked, 1 if it stood in the
-asker's own table; *time* is virtual, with 10 ms from node to node.
+Definitions: *messages* are the requests of one lookup, without retries and replies;
+*hops* are the referrals that led to the closest node, 1 if it was in the initiator's
+routing table; *time* is virtual, with 10 ms from node to node.
 """
 
 from __future__ import annotations
@@ -32,16 +32,16 @@ FACTS = {
     (256, 8): 1.9, (1000, 8): 2.2, (1024, 8): 2.2, (4096, 8): 2.7, (8192, 8): 2.9,
     (256, 20): 1.6, (1000, 20): 1.9, (1024, 20): 1.9, (4096, 20): 2.2, (8192, 20): 2.4,
 }  # fmt: skip
-"""Mean hops by nodes and k where every bucket holds random contacts: the same
-definition, run apart from this kit. Joined tables share more contacts than random
-ones, so a lookup learns a little less from each answer."""
+"""Reference mean hops by nodes and k, for buckets of random contacts: the same
+definition, simulated independently of p2pkit. Tables built by joining overlap more than
+random ones, so a lookup learns a little less from each reply."""
 HOPS_MARGIN = 0.15
 MOST_MESSAGES = {8: 12.9, 20: 23.0}
-"""Requests of a lookup by k, among 8192 nodes in the same runs."""
+"""Maximum requests per lookup by k, from the same simulations with 8192 nodes."""
 
 
 class Case(NamedTuple):
-    """One row: how many nodes, which k, what goes wrong, how many lookups."""
+    """One benchmark case: nodes, k, injected faults, and number of lookups."""
 
     nodes: int
     k: int
@@ -56,7 +56,7 @@ def address(number: int) -> tuple[str, int]:
 
 
 class Overlay:
-    """A joined network, and the closing events of its operations."""
+    """A simulated Kademlia network, and the `Finished` events of its lookups."""
 
     def __init__(self, case: Case, seed: int) -> None:
         self.case, self.rng = case, random.Random(f"{seed}/lookups")
@@ -74,7 +74,7 @@ class Overlay:
             self.finished[record.node, record.event.target] = record.event
 
     def join(self) -> None:
-        """Let as many join at once as are in, then look after all tables once."""
+        """Join nodes in waves that double the network, then run maintenance once."""
         inside, todo = self.nodes[:1], self.nodes[1:]
         self.sim.run(inside[0].protocol.bootstrap([]), LIMIT_S)
         while todo:
@@ -92,7 +92,7 @@ class Overlay:
             self.sim.run(operation, LIMIT_S)
 
     def harm(self) -> None:
-        """Bring in the loss and the deaths of this case."""
+        """Apply the packet loss and the node failures of this case."""
         self.plan.link = Link(latency=Constant(LATENCY_S), loss=self.case.loss)
         dying = self.rng.sample(self.nodes, int(self.case.dead * len(self.nodes)))
         for node in dying:
@@ -100,7 +100,7 @@ class Overlay:
         self.nodes = [node for node in self.nodes if node not in dying]
 
     def look_up(self) -> dict[str, float]:
-        """Look random keys up; return what came of it."""
+        """Look up random keys and return the statistics."""
         exact, hops, messages, took = 0, [], [], []
         ids = [node.me.id for node in self.nodes]
         for _ in range(self.case.lookups):
@@ -159,7 +159,7 @@ def cases(large: bool) -> list[Case]:
 
 
 def judge(row: dict[str, Any]) -> None:
-    """Print the figures to reach that a row speaks to."""
+    """Print a row's results against its targets."""
     if row["facts_hops"] and not row["loss"] and not row["dead"]:
         judge_length(row)
     name = f"exact k closest, N = {row['nodes']}, k = {row['k']}"
@@ -178,7 +178,7 @@ def judge(row: dict[str, Any]) -> None:
 
 
 def judge_length(row: dict[str, Any]) -> None:
-    """Print whether hops and messages are as with ideal tables."""
+    """Print whether hops and messages match those of ideal routing tables."""
     where, facts = f"N = {row['nodes']}, k = {row['k']}", row["facts_hops"]
     ok = abs(row["hops"] - facts) <= HOPS_MARGIN * facts
     target = f"{facts:g} +- {HOPS_MARGIN:.0%}"

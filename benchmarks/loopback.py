@@ -1,7 +1,7 @@
-"""A loopback of one's own, and how many datagrams went over it.
+"""A private loopback interface, and a count of the datagrams sent over it.
 
-In a network namespace that holds nothing but ``lo``, the kernel's counters count
-what was measured and nothing else, and no client can reach the world.
+In a network namespace that has only ``lo``, the kernel's counters include only the
+benchmark's traffic, and no client can reach the Internet.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ SIOCGIFFLAGS, SIOCSIFFLAGS, IFF_UP = 0x8913, 0x8914, 0x1  # linux/sockios.h, if.
 
 
 def enter_own_loopback() -> bool:
-    """Move this process, which must have one thread, to a loopback of its own.
+    """Move this process, which must be single-threaded, to a private loopback.
 
     Returns
     -------
     bool
-        False where the system has no such thing: then the machine's loopback is
-        used, and datagrams of others are counted too.
+        False if the system does not support it; then the machine's loopback is
+        used, and datagrams of other processes are counted too.
     """
     try:
         unshare = ctypes.CDLL(None, use_errno=True).unshare

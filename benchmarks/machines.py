@@ -1,4 +1,4 @@
-"""A DHT over the machines of a rack: lookups, a worker's death, and what is left."""
+"""A DHT across the machines of a rack: lookups, a killed worker, and cleanup."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from p2pkit.cluster.processes.private import enter_private_network
 
 
 def measure(rack: Rack, nodes: int, lookups: int) -> None:
-    """Print the figures of one cluster."""
-    # Only now: numpy starts threads, and those keep a process out of a private network.
+    """Measure one cluster and print the results."""
+    # Imported late: numpy starts threads, which prevent entering a private network.
     from benchmarks.report import figure
     from p2pkit import Cluster, DaskLauncher
     from p2pkit.protocols import Kademlia

@@ -18,7 +18,7 @@ NODES = Path(__file__).parents[1] / "tests" / "maelstrom_nodes.py"
 
 
 def main() -> None:
-    """Run the broadcast workload for 20 s, and print what it reached."""
+    """Run the broadcast workload for 20 s and print the results."""
     with tempfile.TemporaryDirectory() as store:
         options = Options(
             command=(sys.executable, str(NODES), "Gossip"), workload="broadcast",

@@ -1,4 +1,4 @@
-"""Messages a second through each driver, with nothing but a ping on top.
+"""Messages per second through each driver, with a minimal ping protocol.
 
 Run as ``python -m benchmarks.messages``; prints the medians of five runs as JSON
 lines. A message counts once: encoded and sent, received and decoded.
@@ -31,13 +31,13 @@ def received(nodes: list[Node]) -> int:
 
 
 def ring(nodes: list[Node]) -> None:
-    """Have each node ask the next one."""
+    """Have each node ping the next one."""
     for node, after in zip(nodes, nodes[1:] + nodes[:1], strict=True):
         node.protocol.ask(after.me.address)
 
 
 def virtual() -> float:
-    """Return the messages a second of CPU time in virtual time."""
+    """Return messages per second of CPU time in virtual time."""
     simulation = Simulation(seed=7)
     nodes: list[Node] = [
         simulation.add(f"n{i:02}", Echo, (f"127.1.0.{i + 1}", 7000))
@@ -50,7 +50,7 @@ def virtual() -> float:
 
 
 def sockets(pairs: int) -> float:
-    """Return the messages a second of wall time over loopback UDP, one process."""
+    """Return messages per second of wall time over loopback UDP in one process."""
 
     async def run() -> float:
         async with Network(seed=7) as network:
@@ -70,7 +70,7 @@ def sockets(pairs: int) -> float:
 
 
 def main() -> None:
-    """Print every figure."""
+    """Run all measurements and print the results."""
     report("virtual time, 100 nodes", virtual, 200_000)
     report("UDP, one pair", lambda: sockets(1), 40_000)
     report("UDP, 50 pairs", lambda: sockets(NODES // 2), 40_000)

@@ -1,7 +1,7 @@
-"""How much of a small ring can be explored, and what is found: states and seconds.
+"""Model checking of small Chord rings: states explored, time, and violations.
 
-Rings of up to five places, up to three joins and failures. What takes longer than the
-tests may is here; a layout that ends at the limit of states says so.
+Rings have up to five positions and up to three joins and failures. These cases are too
+slow for the tests. A layout that hits the state limit is reported as such.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from p2pkit.classroom.experiments.model_check import explore
 from p2pkit.protocols.chord import Chord
 from p2pkit.protocols.chord.naive import NaiveChord
 
-# Layout, joins and failures, joins and rounds at once.
+# Layout, number of joins and failures, maximum concurrent joins and rounds.
 RINGS = (
     ("SSSN", 2, 2), ("SSSFN", 3, 1), ("SSFSN", 3, 1), ("SSNSF", 3, 1),
     ("SSSNN", 3, 1), ("SSNSN", 3, 1), ("SSSFN", 3, 2), ("SSSNN", 2, 2),
@@ -35,7 +35,7 @@ def main() -> None:
         counts = {"states": seen.states, "steps": seen.transitions}
         line({"bench": "model_check", "ring": name, **counts, "seconds": took_s})
         found = str(seen).partition(": ")[2]
-        # What ends at the limit proves nothing, and says so; nothing wrong was found.
+        # A search that hit the limit is no proof; it only found no violation.
         target = "all in order" if seen.complete else f"none of {limit:,} wrong"
         figure(f"Chord {name}", target, found, ok=seen.violation is None)
         rows.append(

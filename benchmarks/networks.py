@@ -1,8 +1,8 @@
-"""What a private network costs: starting in it, and the messages that cross it.
+"""Overhead of a private network on start-up time and on throughput.
 
 Run as ``python -m benchmarks.networks``. Clusters on the host's network and in a
-private one take turns, so both are measured under the same load of the machine; the
-figures are medians of what each round has of both.
+private one alternate, so both are measured under the same machine load. The results are
+medians of the ratio in each round.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ NETWORKS = ("host", "private")
 STARTS = (4, 64)
 """Host processes to start, each with one node."""
 SLOWER = 0.10
-"""Share of the time to start, and of throughput, that a private network may cost."""
+"""Maximum overhead of a private network on start-up time and throughput."""
 
 
 def start_s(processes: int, network: str) -> float:
     """Return how long a cluster takes until every node has joined, in seconds."""
     began_s = time.perf_counter()
-    # `Echo` lies in a small module: every host process loads that of its class.
+    # `Echo` is in a small module, and every host process must import that module.
     with Cluster(Echo, processes, processes, seed=7, network=network, progress="none"):
         return time.perf_counter() - began_s
 
@@ -45,7 +45,7 @@ def throughput(network: str) -> Rate:
 
 
 def report(what: str, unit: str, host: list[float], private: list[float]) -> None:
-    """Print the rounds of both, and what a private network costs."""
+    """Print the rounds on both networks, and the overhead of the private one."""
     for network, runs in zip(NETWORKS, (host, private), strict=True):
         rounded = [round(one, 3) for one in runs]
         line({"what": f"{what}, {network}", "unit": unit, "runs": rounded})
@@ -56,7 +56,7 @@ def report(what: str, unit: str, host: list[float], private: list[float]) -> Non
 
 
 def main() -> None:
-    """Measure and report; nothing where there is no private network."""
+    """Measure and report, unless private networks are unavailable."""
     if (refused := why_no_private_network()) is not None:
         line({"what": "private network", "refused": str(refused)})
         return

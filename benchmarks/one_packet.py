@@ -1,11 +1,11 @@
-"""One packet of a capture is dissected: the first one after loading, and any other.
+"""Time to dissect one packet of a capture: the first after loading, and later ones.
 
-Run as ``python -m benchmarks.one_packet``. The captures are the shipped ones and a file
-of 200,000 packets, from which some are picked at random. Each is opened in a fresh
-process, so the first packet pays for all that is made at first use; loading scapy, once
-a process, is reported beside it. The large file is like one from another program, and
-holds what peers say. Not measured: the first DNS, ARP or IPv6 packet of such a file
-loads all other layers of scapy, which takes a second.
+Run as ``python -m benchmarks.one_packet``. It uses the bundled captures and a file of
+200,000 packets, sampled at random. Each is opened in a fresh process, so the first
+packet includes all lazy initialization; importing scapy, once per process, is reported
+separately. The large file resembles a third-party capture of peer traffic. Not
+measured: the first DNS, ARP or IPv6 packet of such a file loads all other scapy layers,
+which takes a second.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ LARGE = 200_000
 
 
 def measure(path: Path) -> dict[str, float]:
-    """Return what opening, loading and looking take, in milliseconds."""
+    """Return the milliseconds to open a capture, load scapy, and show packets."""
     times_s = [time.perf_counter()]
     capture = Packets.open(path)
     times_s.append(time.perf_counter())
@@ -55,7 +55,7 @@ def measure(path: Path) -> dict[str, float]:
 
 
 def in_a_fresh_process(path: Path) -> dict[str, float]:
-    """Return the same, measured where nothing has been loaded."""
+    """Run `measure` in a fresh process, where nothing is imported yet."""
     command = [sys.executable, "-m", "benchmarks.one_packet", str(path)]
     done = subprocess.run(command, capture_output=True, text=True, check=True)
     found: dict[str, float] = json.loads(done.stdout)
@@ -63,7 +63,7 @@ def in_a_fresh_process(path: Path) -> dict[str, float]:
 
 
 def main() -> int:
-    """Measure, print, and return 1 if a figure was missed."""
+    """Measure, print, and return 1 if a target was missed."""
     slowest = 0.0
     with tempfile.TemporaryDirectory() as folder:
         large = Path(folder, "large.pcapng")

@@ -1,9 +1,9 @@
-"""A million packets become a table, and scapy reads a sample of the same file.
+"""Time to read a million packets into a table, compared with scapy on a sample.
 
-Run as ``python -m benchmarks.packets``. The file is written first: datagrams of the
-DHT as the kit's own codec encodes them, questions and their answers between 64 nodes,
-as pcapng with nanoseconds. Reading is timed from the file's name to the finished table,
-with types of messages and with the question that each answer belongs to.
+Run as ``python -m benchmarks.packets``. The file is written first: DHT requests and
+replies between 64 nodes, encoded by p2pkit's codec, as pcapng with nanosecond
+timestamps. Reading is timed from opening the file to the finished table, including
+message types and matching each reply to its request.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ INTERFACE = struct.pack("<IIHHIHHIHHI", 1, 32, 1, 0, 0, 9, 1, 9, 0, 0, 32)
 
 
 def datagrams(rng: random.Random) -> tuple[bytes, bytes]:
-    """Return a question and its answer."""
+    """Return an encoded request and its reply."""
     tid, target = rng.randbytes(4), rng.getrandbits(160)
     ask = (tid, rng.getrandbits(160), False)
     question = rng.choice((m.Ping(*ask), m.FindNode(*ask, target), m.Get(*ask, target)))
@@ -76,7 +76,7 @@ def write_file(path: Path) -> None:
 
 
 def to_table(path: Path) -> tuple[float, float]:
-    """Return the seconds from the name of a file to its table, and those of the CPU."""
+    """Return the wall and CPU seconds needed to read a file into a table."""
     began_s, busy_s = time.perf_counter(), time.process_time()
     rows = table(read(path))
     took_s, worked_s = time.perf_counter() - began_s, time.process_time() - busy_s
@@ -92,7 +92,7 @@ def by_scapy(path: Path) -> float:
     from scapy.utils import PcapReader
 
     with PcapReader(str(path)) as reader:
-        next(reader)  # what is loaded at first use is not counted
+        next(reader)  # do not count lazy imports
         began_s = time.perf_counter()
         seen = sum(UDP in next(reader) for _ in range(SAMPLE))
         took_s = time.perf_counter() - began_s
@@ -101,7 +101,7 @@ def by_scapy(path: Path) -> float:
 
 
 def main() -> int:
-    """Measure, print, and return 1 if a figure was missed."""
+    """Measure, print, and return 1 if a target was missed."""
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder, "million.pcapng")
         write_file(path)

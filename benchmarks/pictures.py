@@ -1,7 +1,7 @@
-"""How long pictures of large overlays take: places, SVG, PNG, a space-time diagram.
+"""Time to draw large overlays: layout, SVG, PNG, and a space-time diagram.
 
-Run as ``python -m benchmarks pictures``. Processor time, medians of five runs: what a
-person waits for on a machine that has nothing else to do.
+Run as ``python -m benchmarks pictures``. Reports the median CPU time of five runs,
+which is what a user waits on an otherwise idle machine.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ def overlay() -> nx.DiGraph[str]:
 
 def took_s(call: Callable[[], object]) -> float:
     """Return the median of the processor time that a call takes, in seconds."""
-    call()  # what is imported on first use does not count
+    call()  # do not count lazy imports
     times = []
     for _ in range(RUNS):
         began_s = time.process_time()
@@ -51,7 +51,7 @@ def took_s(call: Callable[[], object]) -> float:
 
 
 def bound(name: str, limit_s: float, call: Callable[[], object]) -> None:
-    """Print a figure: how long a call takes, and how long it may."""
+    """Time a call and report it against a limit."""
     reached_s = took_s(call)
     target = f"at most {limit_s:g} s"
     figure(name, target, f"{reached_s:.3f} s", ok=reached_s <= limit_s)

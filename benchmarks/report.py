@@ -12,7 +12,7 @@ from rich.table import Table
 from p2pkit.classroom.published import Row
 
 FILE_WIDTH = 120
-"""Columns of a table that no terminal limits."""
+"""Table width in columns when the output is not a terminal."""
 
 
 def line(measurement: dict[str, Any]) -> None:
@@ -21,12 +21,12 @@ def line(measurement: dict[str, Any]) -> None:
 
 
 def figure(name: str, target: str, reached: str, *, ok: bool) -> None:
-    """Print one figure to reach, its target and what was reached, as a JSON line."""
+    """Print a named target and the measured result as a JSON line."""
     line({"figure": name, "target": target, "reached": reached, "ok": ok})
 
 
 def judge(rows: Iterable[Row]) -> None:
-    """Print rows of an experiment: those with a gate as figures, others as lines."""
+    """Print an experiment's rows: with `figure` if they have a gate, else `line`."""
     for one in rows:
         name, reached = f"{one.setting}: {one.quantity}", f"{one.measured:.4g}"
         reached += f" +- {one.error:.2g}" if one.error else ""

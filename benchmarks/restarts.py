@@ -14,7 +14,7 @@ NODES = 16
 
 
 def main() -> None:
-    """Print the memory after each quarter; the first is for the heap to settle."""
+    """Print the memory after each quarter of the restarts; the first is a warm-up."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("protocol", nargs="?", default="kademlia", choices=PROTOCOLS)
     parser.add_argument("--restarts", type=int, default=4000)

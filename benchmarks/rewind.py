@@ -18,7 +18,7 @@ from p2pkit.view.session import Session
 NODES, MAX_S = 32, 1.0
 
 MOMENTS_S = (60, 10)
-"""Where it goes back to, in seconds after the scene began."""
+"""Rewind targets, in seconds after the start of the scene."""
 
 
 def measure(name: str) -> list[float]:
@@ -39,7 +39,7 @@ def measure(name: str) -> list[float]:
 
 
 def main() -> None:
-    """Measure the protocols named, or all."""
+    """Measure all or the named protocols."""
     rows = []
     for name in sys.argv[1:] or PROTOCOLS:
         took_s = measure(name)

@@ -1,4 +1,4 @@
-"""A DHT of 300 nodes, two thirds behind routers: right lookups, and what was relayed.
+"""A DHT of 300 nodes, two thirds behind NATs: correct lookups and relayed traffic.
 
 Run as ``python -m benchmarks.routers [virtual | sockets]``.
 """

@@ -1,9 +1,9 @@
-"""What Kademlia costs in virtual time, from 100 to 100,000 nodes side by side.
+"""Cost of simulating Kademlia in virtual time, from 100 to 100,000 nodes.
 
-Run as ``python -m benchmarks.scale``; ``--nodes 100 1000 10000 100000`` takes a
-quarter of an hour. Each size has a process of its own; times are processor time.
-Gets are made one after the other, and each pays for the upkeep that all nodes do
-while it is on its way: `messages_a_get` counts that too.
+Run as ``python -m benchmarks.scale``; ``--nodes 100 1000 10000 100000`` takes a quarter
+of an hour. Each size runs in a separate process; times are CPU time. Gets run
+sequentially, and each includes the maintenance that all nodes do in the meantime, which
+`messages_a_get` also counts.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ VALUES, GETS = 20, 200
 
 
 def measure(nodes: int, settings: dict[str, Any]) -> dict[str, float]:
-    """Join so many nodes, then put and get; return the numbers."""
+    """Join `nodes` nodes, then put and get; return the measurements."""
     rng, began_s = Random(7), process_time()
     with Cluster(Kademlia, nodes, carrier="virtual", seed=7, **settings) as cluster:
         joined_s = process_time()
@@ -55,7 +55,7 @@ def _sent(cluster: Cluster) -> int:
 
 
 def figures(found: dict[int, dict[str, float]]) -> None:
-    """Print what the figures to reach were, and what was reached."""
+    """Print each target and the measured result."""
 
     def at_most(name: str, most: float, reached: float) -> None:
         figure(name, f"at most {most:g}", f"{reached:.3g}", ok=reached <= most)

@@ -1,8 +1,8 @@
-"""Searches among ten thousand servents in virtual time: how long, and what they cost.
+"""Run time and cost of searches among ten thousand servents in virtual time.
 
 Run as ``python -m benchmarks.search``; prints JSON lines. The tables are those of
-``p2pkit bench search``, each part in a process of its own, so that its minute is its
-own; what misses its gate is a missed figure as well.
+``p2pkit bench search``. Each part runs in a separate process with its own one-minute
+limit. A row outside its tolerance also counts as a missed target.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ MINUTE_S = 60.0
 
 
 def flood() -> None:
-    """Print how long ten thousand servents take to link up, and to flood once."""
+    """Print how long ten thousand servents take to connect, and to flood once."""
     links = network("random", NODES, 4, SEED)
     gc.collect()
     began_s = time.perf_counter()
@@ -47,7 +47,7 @@ def flood() -> None:
 
 
 def part(name: str) -> None:
-    """Run one part of the tables, and print its time and what missed its gate."""
+    """Run one part of the tables; print its time and the rows outside tolerance."""
     command = [sys.executable, "-m", "p2pkit.cli", "bench", "search"]
     began_s, before = time.perf_counter(), _processor_s()
     done = subprocess.run(
@@ -73,7 +73,7 @@ def _processor_s() -> float:
 
 
 def main() -> None:
-    """Print every figure."""
+    """Run all measurements and print the results."""
     flood()
     for name in PARTS:
         part(name)

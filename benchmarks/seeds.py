@@ -1,9 +1,9 @@
-"""Seeds a second, and the shortest way to fail: a register here and in other testers.
+"""Seeds per second and shrinking quality, compared with other simulation testers.
 
 Run as ``python -m benchmarks.seeds``; prints JSON lines. `seedloop`, `simloom` and
-`simloop` need Python 3.12, and are left out where they are not installed. All run the
-same class through the same calls and crashes, on their own simulated network, and
-judge the same history. They run in turns, for others may keep the machine busy.
+`simloop` need Python 3.12, and are skipped if they are not installed. All run the same
+register class through the same calls and crashes, on their own simulated network, and
+check the same history. They alternate, to even out other load on the machine.
 """
 
 from __future__ import annotations
@@ -28,17 +28,17 @@ from p2pkit.harness import Call, Chaos, Register, Step, Trial, last_write
 
 ROUNDS = 9
 SEEDS = 40
-"""In each round; some tenths of a second."""
+"""Seeds per round, which take a few tenths of a second."""
 
 PORT = 9000
 LATENCY_S = 0.001, 0.020  # as in seedloop, where it is fixed
 
 SWEEP = 10_000
-"""Seeds of a run on all cores, which pays for starting its processes."""
+"""Seeds in the run on all cores; enough to amortize starting its processes."""
 
 
 class Store(Message, frozen=True):
-    """A write, as others are told of it."""
+    """A request to store a written value."""
 
     stamp: tuple[int, int]
     value: int
@@ -51,7 +51,7 @@ class Stored(Message, frozen=True):
 
 
 class Shared(Protocol):
-    """A number that every node keeps; a write has ended when all have stored it."""
+    """A replicated register; a write completes when all nodes have stored it."""
 
     codec = MsgpackCodec(Store, Stored)
 
@@ -61,11 +61,11 @@ class Shared(Protocol):
         self.writes: dict[Any, tuple[set[Address], Operation[None]]] = {}
 
     def read(self) -> int:
-        """Return what this node has."""
+        """Return this node's copy of the value."""
         return self.value
 
     def write(self, value: int) -> Operation[None]:
-        """Tell all others."""
+        """Store the value and send it to all peers."""
         stamp = self.stamp[0] + 1, self.ctx.rng.getrandbits(30)
         self.writes[stamp] = set(self.contacts), Operation("write")
         self.stamp, self.value = stamp, value
@@ -74,7 +74,7 @@ class Shared(Protocol):
         return self.writes[stamp][1]
 
     def receive(self, sender: Address, message: Store | Stored) -> None:
-        """Store what is newer, or count an answer."""
+        """Store a newer value, or count an acknowledgment."""
         if isinstance(message, Store):
             if message.stamp > self.stamp:
                 self.stamp, self.value = message.stamp, message.value
@@ -86,19 +86,19 @@ class Shared(Protocol):
                 write.finish(None)
 
     def save(self) -> bytes:
-        """Keep both on disk."""
+        """Serialize the timestamp and the value."""
         return repr((self.stamp, self.value)).encode()
 
     def restore(self, saved: bytes) -> None:
-        """Take both up again."""
+        """Restore the timestamp and the value."""
         self.stamp, self.value = literal_eval(saved.decode())
 
 
 class Forgetful(Shared):
-    """The planted bug: after a crash it counts its writes from the start."""
+    """A register with a planted bug: its write counter resets after a crash."""
 
     def save(self) -> bytes:
-        """Keep the value alone."""
+        """Save the value but not the timestamp."""
         return repr(((0, 0), self.value)).encode()
 
 
@@ -107,16 +107,16 @@ TRIAL = Trial(Shared, CALLS, [last_write(Register(0))], chaos=Chaos(kill=3))
 
 
 Send = Callable[[int, Any], None]
-"""Takes the place of a node, and a message to it or from it."""
+"""A callback that takes a node's index and a message to or from that node."""
 
 Bind = Callable[[int, Send], Awaitable[Send]]
-"""Lets the node at a place hear; returns how it sends."""
+"""Registers a node's receive callback by index; returns its send function."""
 
 
 async def play(
     kind: type[Shared], seed: int, bind: Bind, keeps: Callable[[Step], int] = bool
 ) -> None:
-    """Take the steps of a seed on the running loop, and judge the history."""
+    """Run the steps of a seed on the running loop, and check the history."""
     loop, case = asyncio.get_running_loop(), TRIAL.case(seed)
     nodes: dict[int, Any] = {}
     history: list[Call] = []
@@ -166,7 +166,7 @@ async def play(
 
 
 async def in_seedloop(kind: type[Shared], seeds: Iterator[int], world: Any) -> None:
-    """Play the next seed; this network carries objects, so nothing is encoded."""
+    """Run the next seed; this network carries objects, so nothing is encoded."""
     tasks: list[asyncio.Task[None]] = []
 
     async def bind(place: int, hear: Send) -> Send:
@@ -195,14 +195,14 @@ async def over_udp(place: int, hear: Send, host: str) -> Send:
 
 
 async def in_simloom(kind: type[Shared], seeds: Iterator[int], world: Any) -> None:
-    """Play the next seed; a draw for each step lets its shrinker leave steps out."""
+    """Run the next seed; one draw per step lets simloom's shrinker omit steps."""
     world.net.set_latency(*LATENCY_S)
     draw, bind = import_module("simloom").draw, partial(over_udp, host="nodes")
     await play(kind, next(seeds), bind, lambda _: draw("step", 1000))
 
 
 async def in_simloop(kind: type[Shared], seeds: Iterator[int]) -> None:
-    """Play the next seed."""
+    """Run the next seed."""
     loop: Any = asyncio.get_running_loop()
     loop.net.set_defaults(latency=LATENCY_S)
     bind = partial(over_udp, host="nodes")
@@ -210,7 +210,7 @@ async def in_simloop(kind: type[Shared], seeds: Iterator[int]) -> None:
 
 
 def fails(tester: str, kind: type[Shared], seeds: range) -> bool:
-    """Tell whether a tester finds one of these seeds to fail, on one core."""
+    """Return whether a tester finds a failure in these seeds, on one core."""
     if tester == "p2pkit":
         return bool(TRIAL.of(kind).seeds(seeds, processes=1).failed)
     module, some = import_module(tester), iter(seeds)
@@ -224,7 +224,7 @@ def fails(tester: str, kind: type[Shared], seeds: range) -> bool:
 
 
 def speeds(rivals: list[str]) -> None:
-    """Print seeds a second; on all cores beside seedloop, which has no such mode."""
+    """Print seeds per second on one core, and on all, which seedloop cannot use."""
     took_s: dict[str, list[float]] = {name: [] for name in ["p2pkit", *rivals]}
     for first in range(0, ROUNDS * SEEDS, SEEDS):
         for name, some in took_s.items():
@@ -245,10 +245,10 @@ def speeds(rivals: list[str]) -> None:
 
 
 def schedule(tester: str) -> dict[str, int]:
-    """Return what is left of the first run that shows the planted bug, once shrunk.
+    """Return the size of the first run that shows the planted bug, after shrinking.
 
-    That is its calls and crashes, and the choices of order or delay that it needs.
-    simloop shrinks only the latter, and seedloop does not shrink.
+    The size is its calls and crashes, plus the order or delay choices it needs. simloop
+    shrinks only the latter, and seedloop does not shrink.
     """
     seed = next(n for n in range(1000) if fails(tester, Forgetful, range(n, n + 1)))
     steps, choices, module = TRIAL.case(seed).steps, 0, import_module(tester)
@@ -269,7 +269,7 @@ def schedule(tester: str) -> dict[str, int]:
 
 
 def main() -> None:
-    """Print the figures."""
+    """Run all measurements and print the results."""
     rivals = [one for one in ("seedloop", "simloom", "simloop") if find_spec(one)]
     speeds(rivals)
     found = {name: schedule(name) for name in ["p2pkit", *rivals]}

@@ -73,7 +73,7 @@ def _on_hidden(done: threading.Event, change: Any) -> None:
 
 
 def run(lecture: Path) -> list[dict[str, Any]]:
-    """Return the moves of one lecture."""
+    """Run one lecture and return the timings of its slider moves."""
     book = nbformat.read(lecture, as_version=4)
     cells = [one for one in book.cells if "check" not in one.metadata.get("tags", ())]
     first = "import benchmarks.sliders as _sliders; _sliders.collect()"

@@ -1,4 +1,4 @@
-"""Stores: coding speed, availability against its closed form, the cost of repair."""
+"""Storage: erasure coding speed, availability against theory, and repair cost."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from p2pkit.systems.storage.protocol import isal, reed_solomon
 
 
 def coding() -> None:
-    """Code 1 MB, and decode it from the last k fragments, which is the most work."""
+    """Encode 1 MB and decode it from the last k fragments, the worst case."""
     data = random.Random(7).randbytes(1_000_000)
 
     def mb_per_s(work: partial[object]) -> float:

@@ -1,9 +1,9 @@
-"""A swarm beside the textbook's bound, and one peer beside libtorrent.
+"""A swarm compared with the theoretical bound, and one peer with libtorrent.
 
-Many get a file over lines of a limited width: how much longer that takes than any plan
-needs. Then one seeds and one gets, as fast as loopback lets them: rounds alternate, so
-that both systems meet the same machine. Each peer is a process of its own and checks
-every hash; the ratios are what counts.
+First, many leechers download a file over bandwidth-limited links, and their time is
+compared with the lower bound. Then one seeder sends to one leecher at loopback speed;
+rounds alternate, so both systems see the same load. Each peer is a separate process and
+verifies every hash. Only the ratios are meaningful.
 
 Run it with ``python -m benchmarks.swarm [--leechers N] [--megabytes N] [--rounds N]``.
 """
@@ -42,28 +42,28 @@ from p2pkit.systems.bittorrent.service.torrents import (
 )
 
 HALF = 0.5
-"""Of libtorrent's rate, which is written in C++ and has a thread for each disk job."""
+"""Minimum fraction of the rate of libtorrent (C++, with a thread per disk job)."""
 
 SEEDER = "127.0.0.2"
 LIMIT_S = 600.0
 
 LINE = 50_000.0
-"""Bytes a second that each peer of a swarm can send: 32 of them leave two processors
-time to spare."""
+"""Upload rate of each peer in bytes per second; low enough that 32 peers do not
+saturate two processors."""
 
 SHARED_BYTES = 8_000_000
-"""What they share. The swarm needs some 15 s until all have something to give, and to
-hand out what came last: of half as much that is a larger part of the time."""
+"""Size of the shared file. Ramp-up and distributing the last pieces take about 15 s,
+which would be a larger part of the total with a file half this size."""
 
 NEAR = 1.25
-"""Times the bound that a swarm may take."""
+"""Maximum download time of the swarm, as a multiple of the lower bound."""
 
 
 class Getter(BitTorrent):
-    """A peer that says when it has a file, and keeps it to itself."""
+    """A peer that reports a finished download without returning the content."""
 
     def get(self, link: str) -> Operation[int]:
-        """Get what a magnet link names; return how many bytes that is."""
+        """Download a magnet link and return the size in bytes."""
         self.learn(Magnet.read(link)).then(self._begin_to_get)
         return self.complete
 
@@ -72,7 +72,7 @@ class Getter(BitTorrent):
 
 
 def share(leechers: int) -> None:
-    """Let a file go from one process to many, and report the time beside the bound."""
+    """Distribute a file to many processes; report the time relative to the bound."""
     line_ = Link(bandwidth=Bandwidth(LINE))
     with Cluster(
         Getter, 1 + leechers, processes=1 + leechers, seed=7, link=line_,
@@ -92,7 +92,7 @@ def share(leechers: int) -> None:
 
 
 def ours(metainfo: Metainfo, at: Path, there: Address, *, seeds: bool) -> None:
-    """Run one peer of the kit; say when it is there, or has everything."""
+    """Run one p2pkit peer: seed and print "ready", or download until complete."""
 
     async def run() -> None:
         async with Network(seed=7 + seeds) as network:
@@ -113,7 +113,7 @@ def ours(metainfo: Metainfo, at: Path, there: Address, *, seeds: bool) -> None:
 def libtorrent_peer(
     metainfo: Metainfo, at: Path, listen: Address, *, seeds: bool
 ) -> tuple[Any, Any]:
-    """Return a session of libtorrent, which runs while it is held, and its torrent."""
+    """Return a libtorrent session, which runs while referenced, and its torrent."""
     import libtorrent as lt
 
     host, port = listen
@@ -129,7 +129,7 @@ def libtorrent_peer(
     wanted.ti = lt.torrent_info(lt.bdecode(metainfo.torrent()))
     wanted.save_path = str(at)
     if seeds:
-        wanted.flags |= lt.torrent_flags.seed_mode  # it need not look at it first
+        wanted.flags |= lt.torrent_flags.seed_mode  # skip the initial hash check
     return session, session.add_torrent(wanted)
 
 
@@ -149,7 +149,7 @@ PEERS: dict[str, Callable[..., None]] = {"ours": ours, "libtorrent": libtorrent}
 
 
 def transfer(system: str, path: Path, metainfo: Metainfo) -> tuple[float, float]:
-    """Have one peer get a file from another; return seconds, and those of the CPU."""
+    """Transfer a file between two peers; return wall and CPU seconds."""
     with stream_socket((SEEDER, 0)) as sock:
         host, port = address_of(sock)
     command = [sys.executable, "-m", "benchmarks.swarm", "--peer", system]
@@ -203,7 +203,7 @@ def compare(megabytes: int, rounds: int) -> None:
 
 
 def main() -> None:
-    """Compare, or be one of the peers that are compared."""
+    """Run the comparison, or run as one of its peer processes."""
     parser = argparse.ArgumentParser(prog="benchmarks.swarm", description=__doc__)
     parser.add_argument("--leechers", type=int, default=32)
     parser.add_argument("--megabytes", type=int, default=1000)

@@ -1,6 +1,6 @@
-"""SWIM beside its papers, in virtual time: the rows that `make test` is too short for.
+"""SWIM compared with its papers, in virtual time: rows too slow for `make test`.
 
-The same as ``p2pkit bench swim``; name variants for some of them alone.
+The same as ``p2pkit bench swim``; name variants to run only those.
 """
 
 from __future__ import annotations

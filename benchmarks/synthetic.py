@@ -1,4 +1,4 @@
-"""A cluster that is none: marks made up at a rate, to measure a view alone."""
+"""A fake cluster that generates marks at a fixed rate, to benchmark the view alone."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from p2pkit.core.topologies import small_world
 from p2pkit.observe.frames import Frame, Mark, NodeFrame
 
 BATCH_S = 0.05
-"""Between two batches: 20 a second."""
+"""Interval between batches: 20 per second."""
 
 MARKS = 20
 """Marks in each batch."""
@@ -22,7 +22,7 @@ CHANGED = 20
 
 
 class Feed:
-    """Makes a batch of marks whenever it is time for one."""
+    """A frame feed that generates a batch of marks every `BATCH_S`."""
 
     def __init__(self, overlay: Overlay) -> None:
         self._overlay, self._number = overlay, 1
@@ -31,7 +31,7 @@ class Feed:
         self._first: Frame | None = overlay.frame()
 
     def take(self, timeout_s: float | None = None) -> list[Frame]:
-        """Return the next batch, when its time has come."""
+        """Wait until the next batch is due and return it."""
         if self._first is not None:
             first, self._first = self._first, None
             return [first]
@@ -44,7 +44,7 @@ class Feed:
         return [self._overlay.batch(self._number)]
 
     def close(self) -> None:
-        """End the wait."""
+        """Wake up a blocked `take`."""
         self._closed.set()
 
     def __enter__(self) -> Feed:
@@ -55,7 +55,7 @@ class Feed:
 
 
 class Node:
-    """A node by name."""
+    """A fake node with a name, an address and a state."""
 
     def __init__(self, name: str, address: tuple[str, int]) -> None:
         self.name, self.address, self.state = name, address, "alive"
@@ -64,7 +64,7 @@ class Node:
 class Overlay:
     """Nodes with four neighbors each, and messages between them at random.
 
-    Its clock is that of the machine, so that a view on it tells true delays.
+    It uses the wall clock, so a view of it measures real delays.
     """
 
     def __init__(self, nodes: int, seed: int = 7) -> None:
@@ -77,11 +77,11 @@ class Overlay:
         self.edges = [(names[a], names[b], "active") for a, b in pairs]
 
     def frames(self, marks_hz: float = 0) -> Feed:
-        """Return a feed of its own."""
+        """Return a new feed."""
         return Feed(self)
 
     def now(self) -> float:
-        """Return the machine's clock."""
+        """Return the wall-clock time."""
         return time.time()
 
     def frame(self) -> Frame:
@@ -90,7 +90,7 @@ class Overlay:
         return Frame(number=1, at_s=self.now(), nodes=nodes, linked=tuple(self.edges))
 
     def batch(self, number: int) -> Frame:
-        """Return the marks of one batch, and counters that moved."""
+        """Return a frame with one batch of marks and the changed counters."""
         now_s = self.now()
         chosen = [self.rng.choice(self.edges) for _ in range(MARKS)]
         marks = tuple(Mark("message", a, b, "Ping", now_s, 0.2) for a, b, _ in chosen)

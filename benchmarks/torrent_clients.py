@@ -1,8 +1,8 @@
-"""`p2pkit get` beside the other BitTorrent clients that are written in Python.
+"""`p2pkit get` compared with other BitTorrent clients written in Python.
 
-The others do not seed, so each gets the same file from libtorrent, which it finds by
+The others do not seed, so each downloads the file from libtorrent, which it finds by
 our tracker. A rate is what the seeder has sent when the client ends, or its time is up.
-They pin old libraries, and need an environment of their own::
+They pin old libraries, and need a separate environment::
 
     python -m venv rivals && rivals/bin/pip install aiotorrent PyBitTorrent torrentix
     python -m benchmarks.torrent_clients rivals/bin/python
@@ -45,7 +45,7 @@ asyncio.run(torrentix.torrent.Torrent(sys.argv[1]).start())
 
 
 def rate(command: list[str], path: Path, metainfo: Metainfo, limit_s: float) -> float:
-    """Return the megabytes a second that a client takes from a new seeder."""
+    """Return a client's download rate from a fresh seeder, in MB/s."""
     _session, seeder = libtorrent_peer(metainfo, path.parent, (SEEDER, 0), seeds=True)
     while not seeder.status().current_tracker:
         time.sleep(0.01)

@@ -1,6 +1,6 @@
-"""Vivaldi beside serf's tests: how wrong the distances are on five known networks.
+"""Vivaldi compared with serf's tests: distance errors on five known networks.
 
-The same as ``p2pkit bench vivaldi``; name variants for some of them alone.
+The same as ``p2pkit bench vivaldi``; name variants to run only those.
 """
 
 from __future__ import annotations

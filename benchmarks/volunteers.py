@@ -1,4 +1,4 @@
-"""Volunteer computing: wrong results and cost by rule, a crowd with churn, a grid."""
+"""Volunteer computing: error rate and cost per validation rule, churn, and Dask."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from p2pkit.systems.boinc.protocol.config import MEAN_GFLOPS
 from p2pkit.systems.boinc.protocol.replication import wrong_probability
 
 UNITS, ERROR = 30_000, 0.2
-"""At a quorum of 4, a tenth of the rate is then three standard errors."""
+"""With these values and a quorum of 4, 10 % of the rate is three standard errors."""
 
 HOUR_S = 3600.0
 
 
 def votes() -> None:
-    """Hold majorities against the closed form, and other rules against majorities."""
+    """Compare majority voting with the closed form, and other rules with voting."""
     for quorum in (1, 2, 3, 4):
         law = wrong_probability(ERROR, quorum)
         got = vote(UNITS, quorum=quorum, colluding=1, lie_probability=ERROR)
@@ -48,7 +48,7 @@ def votes() -> None:
 
 
 def crowd(size: int) -> None:
-    """Let volunteers that come and go compute five units of an hour each."""
+    """Have volunteers under churn compute five one-hour work units each."""
     began_s, inputs = time.process_time(), range(5 * size)
     with volunteers.Project(
         size, carrier="virtual", seed=7, churn=True, gflop=MEAN_GFLOPS * HOUR_S,

@@ -1,8 +1,8 @@
-"""What watching costs: a flood of pings in a cluster's hosts, with a feed and without.
+"""Overhead of watching a cluster: ping throughput with and without a frame feed.
 
-Run as ``python -m benchmarks.watched``. The feed is opened and closed on the same
-cluster again and again, so both are measured under the same load of the machine; each
-round's share is taken with its neighbors in time, and the median of all is the figure.
+Run as ``python -m benchmarks.watched``. The feed is opened and closed repeatedly on the
+same cluster, so both cases are measured under the same machine load. Each round is
+compared with the adjacent ones, and the median is reported.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ ROUNDS = 20
 ROUND_S = 0.5
 SETTLE_S = 0.2
 LOST = 0.05
-"""Share of throughput that watching may cost."""
+"""Maximum fraction of throughput that watching may cost."""
 
 
 class TimedEcho(Echo):
-    """Tells how much processor time its process has had, too."""
+    """An `Echo` that also reports the CPU time of its process."""
 
     def cpu_s(self) -> float:
         """Return the processor time of this process so far, in seconds."""
@@ -37,14 +37,14 @@ class TimedEcho(Echo):
 
 
 class Rate(NamedTuple):
-    """Messages received by all nodes, a second of wall and of the hosts' own time."""
+    """Messages received by all nodes per second of wall time and of host CPU time."""
 
     wall: float
     cpu: float
 
 
 def now(cluster: Cluster) -> tuple[int, float, float]:
-    """Return the messages received so far, the time, and the hosts' own time."""
+    """Return the messages received so far, the wall time, and the hosts' CPU time."""
     messages = sum(one.messages for one in cluster.counters.received.values())
     cpu_s = sum(cluster[host].cpu_s() for host in range(PROCESSES))
     return messages, time.monotonic(), cpu_s
@@ -61,7 +61,7 @@ def rate(cluster: Cluster) -> Rate:
 
 @contextmanager
 def feed(cluster: Cluster) -> Iterator[list[int]]:
-    """Read a feed in a thread, as a view does; counts frames, marks and let go."""
+    """Read a feed in a thread, as a view does; count frames, marks and drops."""
     counts = [0, 0, 0]
 
     def read() -> None:
@@ -78,7 +78,7 @@ def feed(cluster: Cluster) -> Iterator[list[int]]:
 
 
 def main() -> None:
-    """Print what each round reached, and the shares that watching costs."""
+    """Print the rate of each round and the overhead of watching."""
     off, on = [], []
     with Cluster(TimedEcho, NODES, PROCESSES, seed=7, progress="none") as cluster:
         addresses = cluster.addresses
@@ -95,7 +95,7 @@ def main() -> None:
 
 
 def report(what: str, off: list[float], on: list[float]) -> None:
-    """Print the rates of one kind, and what watching costs of them."""
+    """Print the rates for one clock, and the overhead of watching."""
     shares = [1 - x / statistics.mean(off[i : i + 2]) for i, x in enumerate(on)]
     for said, runs in (("not watched", off), ("watched", on)):
         unit = "messages/s"

@@ -66,7 +66,7 @@ def digest(*paths: Path) -> str:
 
 
 def main() -> None:
-    """Make what is missing or out of date."""
+    """Build the pages that are missing or out of date."""
     kinds = (".py", ".js", ".css", ".html")
     code = sorted(one for one in ROOT.glob("p2pkit/**/*") if one.suffix in kinds)
     done = BUILT / "done" / digest(*code, Path(__file__))
