@@ -126,7 +126,7 @@ def tree(asked: Asked) -> Iterator[Row]:
 
 
 def cyclon(asked: Asked) -> Iterator[Row]:
-    """Yield the shape of a Cyclon overlay; the paper's is remembered, so no gate."""
+    """Yield a Cyclon overlay's shape; no gate, as the paper is cited from memory."""
     for n in asked.sites or (FEWER,):
         found = [
             experiments.shape(seed, n, "cyclon", sources=50, view=35)

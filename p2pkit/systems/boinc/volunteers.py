@@ -58,12 +58,12 @@ class Report:
 
     @property
     def cost(self) -> float:
-        """Tasks issued for each unit, with those that the project ran as checks."""
+        """The mean number of tasks per unit, including the server's spot checks."""
         runs = sum(len(unit.tasks) + unit.is_checked for unit in self.units)
         return runs / max(1, len(self.units))
 
     def wrong(self, truth: Iterable[Any]) -> list[int]:
-        """Return the inputs, by index, whose accepted result is not the true one."""
+        """Return the indexes of the inputs whose accepted result is not `truth`'s."""
         return [
             unit.index
             for unit, true in zip(self.units, truth, strict=True)

@@ -474,7 +474,7 @@ def is_soon_done(subject: Subject, case: Case) -> Verdict:
 # Checks 4.1 to 4.3: determinism, packet loss, and real sockets.
 
 ODDS = 0.5
-"""Minimum success probability of a run, estimated from a sample of eight."""
+"""Minimum success probability of a run, estimated from a sample of runs."""
 
 SOCKETS, SOCKETS_S = 8, 8.0
 
