@@ -1,7 +1,7 @@
 """The base class of the nodes of lab 3: lookups with retries, and timeouts.
 
 It calls the hooks that students implement: `on_find`, `on_neighbors`, `on_notify`,
-`next_hop`, `fix_fingers` and `on_silence`. By default they do nothing.
+`fix_fingers` and `on_silence`. By default they do nothing.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The base class of the nodes of lab 5: membership, periods, and piggybacked updates.
 
 It calls the hooks that students implement: `on_period`, `on_beat`, `on_ping_req`,
-`on_ack`, `failed` and `on_news`. By default they do nothing.
+`on_ack` and `on_news`. By default they do nothing.
 """
 
 from __future__ import annotations
