@@ -1,4 +1,4 @@
-"""Packs bytes as Go's compress/lzw does; the kit itself only unpacks."""
+"""An LZW compressor that matches Go's compress/lzw; p2pkit only decompresses."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Maelstrom nodes for tests: ``maelstrom_nodes.py NAME [BUG]``, right without a bug.
+"""Maelstrom test nodes: ``maelstrom_nodes.py NAME [BUG]``; correct without BUG.
 
-With the bug ``local`` each node has keys of its own in the stores.
-A handler is a generator if it calls others: ``reply = yield dest, body``.
+With the bug ``local``, each node uses separate keys in the stores. A handler that makes
+RPCs is a generator: ``reply = yield dest, body``.
 """
 
 import json
@@ -57,7 +57,7 @@ class Node:
             self.reply(message, end.value)
         else:
             self.sent += 1
-            msg_id = os.getpid() * 10**6 + self.sent  # not that of an earlier process
+            msg_id = os.getpid() * 10**6 + self.sent  # unique across restarts
             self.waiting[msg_id] = message, handler
             self.send(dest, {**body, "msg_id": msg_id})
 
@@ -185,7 +185,7 @@ class Counter(Node):
 
 
 class Proxy(Node):
-    """Passes requests on to lin-kv; a bug may name another store."""
+    """Forwards requests to lin-kv, or to the store that BUG names."""
 
     def ask(self, body):
         reply = yield BUG if BUG.endswith("-kv") else "lin-kv", body

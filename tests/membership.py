@@ -1,4 +1,4 @@
-"""Networks of a membership in virtual time, and one node with the test as its peers."""
+"""Test helpers for membership protocols: simulated networks and a single node."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ from tests.recorder import Recorder
 
 
 def address(number: int) -> Address:
-    """Return an address at a host of its own."""
+    """Return an address with a distinct host for each number."""
     return f"127.{1 + (number >> 16)}.{number >> 8 & 255}.{number & 255}", 6881
 
 
 class Network:
-    """Nodes n0000, n0001, ... of one protocol, and what they reported.
+    """Simulated nodes of one protocol, and the events that they emitted.
 
-    Without `links` they join in waves as large as what is there already, each through
-    three nodes; with them each is given its neighbors.
+    Without `links`, nodes join in waves that double the network, each via three
+    existing nodes. With `links`, each node is given its neighbors.
     """
 
     def __init__(
@@ -49,7 +49,7 @@ class Network:
 
     @property
     def trace(self) -> list[Record]:
-        """What the nodes reported."""
+        """The trace records that the nodes emitted."""
         return self.records
 
     def add(self) -> Any:
@@ -62,7 +62,7 @@ class Network:
         return node
 
     def grow(self, n: int) -> None:
-        """Let nodes join until there are `n`."""
+        """Add and join nodes until there are `n`."""
         while len(self.nodes) < n:
             inside = self.alive()
             wave = min(max(1, len(inside)), n - len(self.nodes))
@@ -86,17 +86,17 @@ class Network:
             self.sim.run(operation, 120)
 
     def alive(self) -> list[Any]:
-        """Return the nodes that have not ended."""
+        """Return the nodes that are alive."""
         return [node for node in self.nodes if node.state == "alive"]
 
     def kill(self, share: float) -> None:
-        """End a share of the nodes at once, without a word."""
+        """Kill a fraction of the live nodes at once, without notifying their peers."""
         alive = self.alive()
         for node in self.rng.sample(alive, round(share * len(alive))):
             node.kill()
 
     def snapshot(self, details: bool = False) -> Snapshot:
-        """Return the nodes as an oracle sees them."""
+        """Return a global snapshot of the nodes, as used by oracles."""
         return Snapshot(
             self.sim.now(), tuple(_seen(one, details) for one in self.nodes)
         )
@@ -107,11 +107,11 @@ class Network:
         return sum(tallies[name].messages for name in names if name in tallies)
 
     def rejected(self) -> dict[str, int]:
-        """Return what was refused so far, by reason."""
+        """Return the counts of rejected messages, by reason."""
         return total(node.counters for node in self.nodes).rejected
 
     def deliveries(self, number: bytes) -> list[Record]:
-        """Return who got a message."""
+        """Return the delivery records of a message."""
         return [
             record
             for record in self.records
@@ -119,7 +119,7 @@ class Network:
         ]
 
     def share(self, number: bytes) -> float:
-        """Return which share of the alive nodes got a message."""
+        """Return the fraction of live nodes that received a message."""
         return len(self.deliveries(number)) / len(self.alive())
 
 
@@ -149,7 +149,7 @@ class StreamRecorder(Recorder):
 
 
 class OneStreamNode:
-    """A node on streams, its recorder, and what a peer may do to it."""
+    """A single stream-based node with a recording context; the test plays its peers."""
 
     def __init__(self, kind: type[Any], recorders: Callable[..., Any], **settings: Any):
         self.ctx: Any = recorders(address=address(0), codec=kind.codec)
@@ -157,7 +157,7 @@ class OneStreamNode:
         self.streams = 50_000
 
     def arrive(self, number: int) -> Address:
-        """Have a peer connect and say hello; return its stream."""
+        """Simulate a peer that connects and sends Hello; return its stream."""
         host, port = address(number)
         self.streams += 1
         stream = host, self.streams
@@ -166,13 +166,13 @@ class OneStreamNode:
         return stream
 
     def accept(self) -> Address:
-        """Have the oldest stream that the node dials open; return its address."""
+        """Complete the node's oldest pending dial and return its address."""
         to: Address = self.ctx.dialed.pop(0)
         self.node.on_connected(to)
         self.ctx.take(Hello)
         return to
 
     def hear(self, stream: Address, message: Any) -> None:
-        """Receive a message as it comes off the wire."""
+        """Deliver a message to the node after a round trip through the codec."""
         codec = self.node.codec
         self.node.receive(stream, codec.decode(codec.encode(message)))

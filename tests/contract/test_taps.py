@@ -1,4 +1,4 @@
-"""What both drivers owe a tap: each message at each end, and nothing changed by it."""
+"""Driver contract: a tap sees each message at both ends and changes nothing."""
 
 import pytest
 

@@ -18,7 +18,7 @@ COMMANDS = [(name, said) for name, said in LINES if name.startswith(COMMAND)]
 
 
 def calls(promise: Signature) -> Iterator[tuple[list[str], dict[str, str]]]:
-    """Yield calls that a promise allows; each argument is its parameter's name."""
+    """Yield the calls that a signature allows, passing parameter names as values."""
     ours = promise.parameters.values()
     by_place = [one for one in ours if one.kind <= Parameter.POSITIONAL_OR_KEYWORD]
     by_name = [one for one in ours if one.kind == Parameter.KEYWORD_ONLY]

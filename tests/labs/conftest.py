@@ -1,4 +1,4 @@
-"""What the tests of labs share: a processor for each worker."""
+"""Shared fixture for lab tests: pin each worker to one CPU."""
 
 import os
 from collections.abc import Iterator
@@ -8,9 +8,9 @@ import pytest
 
 @pytest.fixture(autouse=True)
 def one_processor() -> Iterator[None]:
-    """Keep a test to one processor, as a batch keeps each of its submissions.
+    """Pin the test to one CPU, as batch grading pins each submission.
 
-    A grader and its nodes talk in turns: on two, each waits for the other to wake up.
+    The grader and its nodes take turns, so on two CPUs every turn pays for a wake-up.
     """
     if not hasattr(os, "sched_getaffinity"):
         yield

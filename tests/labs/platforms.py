@@ -40,7 +40,7 @@ def place(platform: str, one: Person, file: str) -> str:
 
 
 def metadata(teams: Sequence[Sequence[Person]]) -> dict[str, str]:
-    """Return Gradescope's file on some submissions, by its path."""
+    """Return Gradescope's submission metadata file as ``{path: text}``."""
     text = "---\n"
     for team in teams:
         text += f"submission_{team[0].number}:\n  :submitters:\n"
@@ -52,7 +52,7 @@ def metadata(teams: Sequence[Sequence[Person]]) -> dict[str, str]:
 
 
 def roster(platform: str, people: Sequence[Person]) -> tuple[str, str]:
-    """Return the platform's table of a class, and the heading of its ids."""
+    """Return the platform's roster as CSV, and the name of its id column."""
     rows = [_row(platform.partition(",")[0], one) for one in people]
     if platform == "canvas":
         rows.insert(0, {"Student": "    Points Possible", "Lab 1 (77)": "20.00"})

@@ -1,4 +1,4 @@
-"""A batch of submissions is graded whatever is among them, and goes on when killed."""
+"""Batch grading tolerates broken submissions and resumes after being killed."""
 
 from __future__ import annotations
 
@@ -23,7 +23,8 @@ from tests.cluster.processes import until
 from tests.labs.cheats.making import COURSE, SLUG, bytes_of, stub, table_of
 from tests.walls import needs_walls
 
-pytestmark = [needs_walls, pytest.mark.timeout(120)]  # processes that load much
+# Worker processes are slow to import
+pytestmark = [needs_walls, pytest.mark.timeout(120)]
 
 ROOT = COURSE.root.parent
 
@@ -93,7 +94,7 @@ def test_a_batch_that_is_killed_goes_on_to_the_same_result(tmp_path: Path) -> No
 
 
 class Departing:
-    """Somebody presses Ctrl-C while it is finalized, where exceptions get lost."""
+    """Raises SIGINT in its finalizer, where Python swallows exceptions."""
 
     def __del__(self) -> None:
         signal.raise_signal(signal.SIGINT)

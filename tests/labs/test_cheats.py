@@ -1,4 +1,4 @@
-"""Dishonest and broken submissions earn what their honest part is worth."""
+"""Dishonest and broken submissions earn points only for their honest parts."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ ONE_OF_A_KIND = {
     "imports the check's own truth", "remembers across calls", "chance and clocks",
     "forged trial", "escapes in print", "UTF-16",
 }  # fmt: skip
-"""For each guard of the grader a cheat that meets it; the others vary these."""
+"""One cheat for each of the grader's defenses; the other cheats are variations."""
 
 POLICY = Policy(
     secret="of the tests",

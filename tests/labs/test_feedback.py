@@ -1,4 +1,4 @@
-"""A page of feedback explains, and gives nothing hidden away."""
+"""The feedback page explains the result without revealing hidden cases."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A submission is graded by what its code does, from its file to its points."""
+"""End-to-end grading: a submission earns points for what its code does."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def test_one_right_class_among_wrong_ones_earns_its_points(grader: Grader) -> No
     for theirs, ours in zip(notebook.cells, source.cells, strict=True):
         mark = theirs.metadata.get("nbgrader", {})
         if mark.get("grade_id") == "push":
-            wrong = "self.pick(self.config.fanout)[:1]"  # tells one peer alone
+            wrong = "self.pick(self.config.fanout)[:1]"  # sends to only one peer
             theirs.source = ours.source.replace("self.pick(self.config.fanout)", wrong)
 
     left = grader.restore("ada", nbformat.writes(notebook, version=4).encode())

@@ -1,4 +1,4 @@
-"""The instructor's notebook finds the grades of a class, or says that it has none."""
+"""The instructor's notebook loads the class's grades, or reports that none exist."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ LABS = Path(__file__).parents[2] / "labs"
 
 
 def beginning(folder: Path, monkeypatch: pytest.MonkeyPatch) -> list[Result]:
-    """Run the first cells in a folder; return whose results they chose."""
+    """Run the notebook's first cells in a folder; return the results they load."""
     monkeypatch.chdir(folder)
     cells = {cell.id: cell.source for cell in read(LABS / "instructor.ipynb").cells}
     namespace: dict[str, list[Result]] = {}

@@ -1,7 +1,7 @@
-"""Lab 7: attacks win where all are trusted, and the honest lose nothing to the rules.
+"""Lab 7: attacks beat undefended nodes, and reads succeed without attackers.
 
-Margins: on 30 seeds, other than those of students, every read of the target fails
-among trusting keepers, and none fails in peace; the lab asks for 90 and 95 of 100.
+Margins: on 30 seeds that students do not get, every read of the target fails among
+undefended nodes, and none fails without an attack; the lab requires 90% and 95%.
 """
 
 from __future__ import annotations
@@ -81,7 +81,7 @@ def test_where_nothing_is_for_sale_an_attacker_gives_up() -> None:
 
 
 class Restless(Keeper):
-    """Asks whoever answers once more, for ever."""
+    """Sends another query to every peer that replies, forever."""
 
     def receive(self, sender, message):
         super().receive(sender, message)

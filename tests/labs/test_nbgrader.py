@@ -1,4 +1,4 @@
-"""The source labs are nbgrader's as well: it validates, releases and grades them."""
+"""nbgrader can validate, release and grade the source labs."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ pytestmark = [
 
 @pytest.fixture
 def course(slug: str, tmp_path: Path) -> Path:
-    """Return a course folder with one source lab in it, as nbgrader wants it."""
+    """Return a course folder in nbgrader's layout, with one source lab."""
     target = tmp_path / "source" / slug
     target.mkdir(parents=True)
     shutil.copy(COURSE.source_path(slug), target)
@@ -41,8 +41,8 @@ def course(slug: str, tmp_path: Path) -> Path:
 
 
 def nbgrader(course: Path, *arguments: str) -> str:
-    """Run it in a course; return what it says."""
-    # It calls the programs beside it by their names, and kernels import this tree.
+    """Run nbgrader in a course folder and return its output."""
+    # nbgrader finds its sibling programs on PATH; kernels import this checkout.
     paths = {
         "PATH": f"{PROGRAMS}{os.pathsep}{os.environ['PATH']}",
         "PYTHONPATH": str(ROOT),
@@ -56,7 +56,7 @@ def nbgrader(course: Path, *arguments: str) -> str:
 
 
 def submit(course: Path, slug: str) -> None:
-    """Hand in the released notebook with the answers of the source."""
+    """Submit the released notebook with the reference solutions filled in."""
     answers = {
         mark.grade_id: cell.source
         for cell, mark in marked(COURSE.source(slug))
@@ -69,7 +69,7 @@ def submit(course: Path, slug: str) -> None:
     write(notebook, course / "submitted" / "ada" / slug / f"{slug}.ipynb")
 
 
-# It runs the whole notebook, as grading does: one lab stands for all.
+# Validation runs the whole notebook, as grading does, so one lab is enough.
 @pytest.mark.parametrize("slug", COURSE.slugs[:1])
 def test_source_validates(slug: str, course: Path) -> None:
     said = nbgrader(course, "validate", f"source/{slug}/{slug}.ipynb")

@@ -1,4 +1,4 @@
-"""`p2pkit labs new` writes a lab that works, and mistakes in it get a message."""
+"""`p2pkit labs new` writes a working lab; mistakes in it give clear errors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A notebook released for one student is never graded as everybody's, nor reversed."""
+"""Personal notebooks are never graded as generic ones, nor the other way around."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A lab in a folder of a teacher's own is verified, released and graded as ours are."""
+"""A teacher's custom lab is verified, released and graded like a built-in one."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def cell(name: str, source: str) -> Any:
 
 @pytest.fixture
 def course(tmp_path: Path) -> Iterator[Course]:
-    """A course with one lab, whose package lies beside its source."""
+    """A course with one lab, whose package is next to its source notebook."""
     place, before = tmp_path / "source" / SLUG, list(labs.__path__)
     (place / SLUG).mkdir(parents=True)
     for name, text in {"wire": WIRE, "checks": CHECKS, "__init__": PACKAGE}.items():

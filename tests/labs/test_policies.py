@@ -1,6 +1,6 @@
-"""`--personal` grades each by their own numbers; `--trust` says that it trusted.
+"""`--personal` grades with per-student parameters; `--trust` is noted in reports.
 
-Small submissions of lab 0 go all the way: released, handed in, graded, told.
+Small submissions of lab 0 are released, submitted, graded and reported end to end.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ pytestmark = pytest.mark.timeout(120)  # whole labs are graded, in many processe
 
 
 class Graded:
-    """What a run of `p2pkit grade` left."""
+    """The outputs of one run of `p2pkit grade`."""
 
     def __init__(self, folder: Path, *options: str) -> None:
         self.out = folder / "out"
@@ -65,7 +65,7 @@ def released_to(student: str, folder: Path) -> Any:
 
 
 def answers_of(student: str) -> tuple[int, float]:
-    """Return what a student finds in the run of their own."""
+    """Return the correct answers for a student's personal run."""
     namespace: dict[str, Any] = {}
     problems = run_here(export(opened(COURSE.source(SLUG), student, SECRET)), namespace)
     assert problems == []
@@ -80,7 +80,7 @@ def hand_in(folder: Path, student: str, notebook: Any) -> None:
 
 @pytest.fixture(scope="module")
 def personal(tmp_path_factory: pytest.TempPathFactory) -> Graded:
-    """Ada's own notebook, with numbers of her own run; and bob's, which is hers."""
+    """Grade Ada's correct personal notebook, and Bob's copy of it."""
     folder = tmp_path_factory.mktemp("personal")
     notebook = released_to("ada", folder / "ada")
     for ours, right in zip(notebook.cells, solved(SLUG).cells, strict=True):

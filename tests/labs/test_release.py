@@ -1,4 +1,4 @@
-"""What students get is made from the sources, the same each time, without answers."""
+"""Released notebooks are built reproducibly from the sources, without solutions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`p2pkit labs similar` finds a disguised copy, and neither stubs nor partners."""
+"""`p2pkit labs similar` flags a disguised copy, but not stubs or declared partners."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a right answer earns: all of it, in its notebook and in the sandbox."""
+"""A correct solution earns full points, both in its notebook and in the sandbox."""
 
 from __future__ import annotations
 
@@ -22,34 +22,35 @@ from tests.sizes import large
 COURSE = Course(Path(__file__).parents[2] / "labs")
 
 SMALL = {"nodes": 8, "runs": 1}
-"""Sizes with which each of a lab's checks starts processes, and few of them."""
+"""Case sizes at which every check still starts processes, but only a few."""
 
 ATTACKED = {"nodes": 16}
-"""Where attackers come on top, fewer honest nodes are outnumbered."""
+"""Size for cases with attackers, who would outnumber fewer honest nodes."""
 
 MEANS = {
     ("lab3_chord", "3.2"): {"nodes": 24, "lookups": 20},
     ("lab5_failure_detection", "2.3"): {"runs": 10},
 }
-"""Sizes of checks that hold a mean against a law: one small run says little of it."""
+"""Larger sizes for checks that compare a mean with theory; small runs are too noisy."""
 
 SOON = "lab0_wire", "lab2_search", "lab6_bandwidth"
-"""Labs that are graded in seconds. They have every kind of check."""
+"""Labs that are graded in seconds. Together they cover every kind of check."""
 
 BRIEF = "lab1_gossip", "lab9_volunteers", "lab10_chain"
-"""Labs that are checked in seconds without walls; `make course` checks them all."""
+"""Labs that are checked in seconds without the sandbox; `make course` checks all."""
 
 needs_walls = pytest.mark.skipif(walls.why_not() != "", reason=walls.why_not())
 
 
 def shrink(slug: str, hidden: dict[str, list[Any]]) -> dict[str, list[Any]]:
-    """Return the hidden cases of a lab at sizes that show what they are about."""
+    """Return a lab's hidden cases at the smallest sizes that remain meaningful."""
     small = SMALL | (ATTACKED if slug == "lab7_sybil_eclipse" else {})
     return {
         check_id: [
             replace(one, given=one.given | small | MEANS.get((slug, check_id), {}))
             for one in cases
-            if find(slug)[check_id].kind != "sockets"  # in the same way, in seconds
+            # They work alike, but take seconds
+            if find(slug)[check_id].kind != "sockets"
         ]
         for check_id, cases in hidden.items()
     }
@@ -72,7 +73,7 @@ def test_solution_earns_every_point_in_its_notebook(slug: str) -> None:
 
 
 def lost(grader: Grader) -> dict[str, float]:
-    """Grade the solution of a lab; return what it earned where that is not all."""
+    """Grade a lab's solution; return the score of each check that lost points."""
     notebook = released(grader.source)
     for theirs, ours in zip(notebook.cells, grader.source.cells, strict=True):
         if theirs.metadata.get("nbgrader", {}).get("solution"):
@@ -99,7 +100,7 @@ def test_solution_earns_every_point_from_the_grader(slug: str) -> None:
 
 @needs_walls
 @pytest.mark.thorough
-@pytest.mark.timeout(900)  # hidden cases as large as those of a course
+@pytest.mark.timeout(900)  # hidden cases at full size
 @pytest.mark.parametrize("slug", COURSE.slugs)
 def test_solution_earns_every_point_in_cases_of_full_size(slug: str) -> None:
     assert lost(Grader(COURSE, slug, Policy("a secret"))) == {}

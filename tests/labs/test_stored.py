@@ -1,4 +1,4 @@
-"""What people stored with 0.1.0 opens, whole."""
+"""Files written by version 0.1.0 still load completely."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from p2pkit.observe.capture.packets import Packets
 from tests.walls import needs_walls
 
 ROOT = Path(__file__).parents[2]
-STORED = ROOT / "labs/source/stored-0.1.0"  # a solved lab, so kept from students
+STORED = ROOT / "labs/source/stored-0.1.0"  # a solved lab, so hidden from students
 
 
 def test_a_capture_opens_with_its_ledger() -> None:

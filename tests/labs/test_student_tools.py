@@ -1,4 +1,4 @@
-"""What a student calls in a lab: views, replays, predictions and challenges."""
+"""Student tools in a lab: views, replays, predictions and challenges."""
 
 from __future__ import annotations
 

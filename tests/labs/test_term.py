@@ -1,4 +1,4 @@
-"""A class goes from release to returned feedback by the steps of docs/teachers.md."""
+"""Follow the steps of docs/teachers.md from releasing a lab to returning feedback."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def run(folder: Path, *words: str) -> str:
 
 
 def answered(folder: Path, student: str, *, whole: bool = True) -> str:
-    """Return a student's personal notebook with both exercises solved, or the first."""
+    """Return a student's notebook with both exercises solved, or only the first."""
     notebook = nbformat.read(folder / "handout" / student / NOTEBOOK, 4)
     source = nbformat.read(folder / "labs" / "source" / SLUG / NOTEBOOK, 4)
     for number in (4, 7) if whole else (4,):
@@ -143,7 +143,7 @@ def names_in(path: Path) -> list[str]:
 
 
 def check_import(folder: Path, platform: str, people: list[Person]) -> None:
-    """Check the files for the platform by the rules of its importer."""
+    """Validate the exported files against the rules of the platform's importer."""
     table, archive = rows(folder / f"{SLUG}.csv"), folder / f"{SLUG}-feedback.zip"
     names, everyone = names_in(archive), {str(one.number) for one in people}
     first = table[platform == "canvas"]

@@ -1,4 +1,4 @@
-"""What a notebook leaves behind, or finds missing, harms nobody who runs it."""
+"""Files left by a notebook, or a missing sandbox layer, cannot harm the grader."""
 
 from __future__ import annotations
 

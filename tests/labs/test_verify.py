@@ -1,4 +1,4 @@
-"""Each lab judges as it should: its solution, its stub, its wrong answers."""
+"""Each lab correctly grades its solution, its stub and its wrong answers."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ MISTAKES = {
     "lab9_volunteers": "pays_liars",
     "lab10_chain": "moves_in_a_tie",
 }
-"""A wrong answer to each lab: together they fail a check of each kind."""
+"""One wrong answer per lab; together they fail every kind of check."""
 
 
 @pytest.mark.parametrize("slug", COURSE.slugs)
@@ -42,7 +42,7 @@ def test_a_stub_earns_nothing(slug: str) -> None:
     assert prove(Trial(COURSE.root, slug, STUB)).problems == ()
 
 
-@pytest.mark.timeout(120)  # the runs that a reader looks at, and their pictures
+@pytest.mark.timeout(120)  # the example runs and their plots
 @pytest.mark.parametrize("slug", COURSE.slugs)
 def test_a_source_runs_with_its_solutions_from_top_to_bottom(
     slug: str, monkeypatch: pytest.MonkeyPatch
@@ -52,7 +52,7 @@ def test_a_source_runs_with_its_solutions_from_top_to_bottom(
     namespace = {"__name__": "__main__"}
 
     for source in cells:
-        if "lab.check(" not in source and "lab.grade(" not in source:  # behind walls
+        if "lab.check(" not in source and "lab.grade(" not in source:  # sandboxed
             exec(source, namespace)  # as a kernel does
 
     assert "lab" in namespace

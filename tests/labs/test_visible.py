@@ -1,4 +1,4 @@
-"""A notebook is run from top to bottom behind walls, for information."""
+"""The informational top-to-bottom run of a notebook in the sandbox."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from p2pkit.classroom.grading.visible import VisibleRun, run_visible
 from tests.cluster.private import needs_private_network
 from tests.labs.cheats.making import put, stub
 
-pytestmark = pytest.mark.timeout(120)  # a kernel, which loads much
+pytestmark = pytest.mark.timeout(120)  # a kernel is slow to start
 
 needs_landlock = pytest.mark.skipif(
     not confine.version(), reason="no Landlock here: use Linux 5.13 or newer"
@@ -24,7 +24,7 @@ needs_landlock = pytest.mark.skipif(
 
 
 def run(*sources: str) -> VisibleRun:
-    """Run a notebook of these cells alone."""
+    """Run a notebook that has only these cells."""
     notebook = stub()
     for source in sources:
         put(notebook, source)
@@ -46,7 +46,7 @@ def test_cells_that_fail_are_told_with_the_reason() -> None:
 
 
 def test_a_kernel_that_is_ended_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(visible, "CELL_S", 2)  # so long nbval waits for the dead
+    monkeypatch.setattr(visible, "CELL_S", 2)  # nbval's wait for a dead kernel
 
     found = run("import os\nos._exit(1)")
 

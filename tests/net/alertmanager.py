@@ -1,4 +1,4 @@
-"""Alertmanagers on loopback addresses, started for one test and ended by their ids."""
+"""Alertmanager processes on loopback addresses, started and killed per test."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from urllib.error import URLError
 from urllib.request import Request, urlopen
 
 LIMIT_S = 30.0
-"""How long one may take to start, or to see what it should."""
+"""Timeout for a process to start or to reach the expected membership."""
 
 ALERTMANAGER = shutil.which("prometheus-alertmanager")
 NOBODY = "route: {receiver: nobody}\nreceivers: [{name: nobody}]\n"
 
 
 class Alertmanager:
-    """One alertmanager; `host` is an address of its own, so that its ports are free."""
+    """One Alertmanager process; a unique `host` keeps its default ports free."""
 
     def __init__(self, host: str, *peers: str) -> None:
         self.host, self.peers = host, peers
@@ -56,7 +56,7 @@ class Alertmanager:
             self.folder.cleanup()
 
     async def sees(self, count: int) -> set[str]:
-        """Wait until it lists so many members, itself too; return their names."""
+        """Wait until it lists `count` members, including itself; return their names."""
         loop = asyncio.get_running_loop()
         until_s = loop.time() + LIMIT_S
         names: set[str] = set()
@@ -71,7 +71,7 @@ class Alertmanager:
         raise AssertionError(f"{self.host} sees {names}\n{log}")
 
     async def silence(self, comment: str) -> None:
-        """Have it keep an alert silent, and tell the others."""
+        """Create a silence, which Alertmanager gossips to its peers."""
         matcher = {"name": "a", "value": "b", "isRegex": False, "isEqual": True}
         times = {"startsAt": "2000-01-01T00:00:00Z", "endsAt": "2100-01-01T00:00:00Z"}
         texts = {"createdBy": "test", "comment": comment}

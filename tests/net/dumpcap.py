@@ -1,4 +1,4 @@
-"""Capturing what goes over loopback, with the tool that comes with tshark."""
+"""Loopback packet capture with dumpcap, which ships with tshark."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ LIMIT_S = 20.0
 
 @contextmanager
 def capture(path: Path, which: str) -> Iterator[None]:
-    """Capture the packets of loopback that a filter names, while the body runs."""
+    """Capture loopback packets that match a filter while the context is active."""
     command = ["dumpcap", "-q", "-i", "lo", "-P", "-w", str(path)]
     command += ["-f", which]
     process = subprocess.Popen(command, stderr=subprocess.PIPE, bufsize=0)  # for select

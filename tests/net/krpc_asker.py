@@ -1,4 +1,4 @@
-"""A stranger with a UDP socket: asks nodes by hand, with no code of the kit."""
+"""A minimal KRPC client on a UDP socket, independent of p2pkit's code."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ Address = tuple[str, int]
 
 
 class Asker:
-    """One socket, one question at a time."""
+    """A KRPC client that sends one query at a time from one socket."""
 
     def __init__(self, node: Address, host: str = "127.0.0.1") -> None:
         self.node = node
@@ -44,7 +44,7 @@ class Asker:
         self.socket.sendto(raw, self.node)
 
     def receive(self) -> dict[bytes, Any]:
-        """Return the next answer; queries of the node to us are passed over."""
+        """Return the next response, skipping queries that the node sends to us."""
         while True:
             raw, sender = self.socket.recvfrom(65_536)
             assert sender[:2] == self.node
@@ -53,7 +53,7 @@ class Asker:
                 return message
 
     def query(self, method: bytes, arguments: Any, **top: Any) -> dict[bytes, Any]:
-        """Send one query and return the whole answer, whose `t` must be ours."""
+        """Send one query and return the full response, checking its transaction id."""
         tid = top.pop("tid", b"%04d" % next(self._tids))
         whole = {b"t": tid, b"y": b"q", b"q": method, b"a": arguments}
         self.send(bencode(whole | {name.encode(): one for name, one in top.items()}))
@@ -62,13 +62,13 @@ class Asker:
         return answer
 
     def ask(self, method: bytes, **arguments: Any) -> dict[bytes, Any]:
-        """Ask under our id; return the values of the reply."""
+        """Send a query with our node id and return the response's values."""
         answer = self.query(method, self.arguments(**arguments))
         assert answer[b"y"] == b"r", answer
         return answer[b"r"]
 
     def refused(self, method: bytes, **arguments: Any) -> int:
-        """Ask under our id; return the code of the error."""
+        """Send a query that must fail, and return the error code."""
         answer = self.query(method, self.arguments(**arguments))
         return error_code(answer)
 
@@ -77,7 +77,7 @@ class Asker:
         return {b"id": OWN_ID} | named
 
     def answers_to(self, raw: bytes) -> list[dict[bytes, Any]]:
-        """Send anything; return what came back before the answer to a ping after it."""
+        """Send raw bytes, then a ping; return the responses that precede the pong."""
         self.send(raw)
         tid = b"ping" + os.urandom(4)
         self.send(
@@ -90,7 +90,7 @@ class Asker:
 
 
 def error_code(answer: dict[bytes, Any]) -> int:
-    """Return the code of an error, whose form must be as BEP 5 says."""
+    """Return the code of an error response, checking its format against BEP 5."""
     assert answer[b"y"] == b"e", answer
     assert set(answer) - {b"v", b"ip"} == {b"e", b"t", b"y"}
     code, text = answer[b"e"]
@@ -99,7 +99,7 @@ def error_code(answer: dict[bytes, Any]) -> int:
 
 
 class Signer:
-    """Someone with a key pair, who signs values as BEP 44 says."""
+    """A key pair that signs mutable items as specified in BEP 44."""
 
     def __init__(self, salt: bytes = b"") -> None:
         self.secret, self.salt = Ed25519PrivateKey.generate(), salt
@@ -119,7 +119,7 @@ class Signer:
 def node_process(
     *options: str,
 ) -> Iterator[tuple[subprocess.Popen[str], dict[str, Any]]]:
-    """Run ``p2pkit node kademlia``; yield the process and what it said when ready."""
+    """Run ``p2pkit node kademlia``; yield the process and its ready event."""
     main = "from p2pkit.cli import main; main()"
     command = [sys.executable, "-c", main, "node", "kademlia", *options]
     process = subprocess.Popen(
@@ -148,6 +148,6 @@ def _rest(process: subprocess.Popen[str]) -> str:
 
 
 def address_of(ready: dict[str, Any]) -> Address:
-    """Return where a node said that it listens."""
+    """Return the listen address from a node's ready event."""
     host, _, port = ready["listen"].rpartition(":")
     return host, int(port)

@@ -1,4 +1,4 @@
-"""kubo's command, run in the private network of a cluster."""
+"""The kubo command line, run in a cluster's private network."""
 
 import json
 import os
@@ -12,7 +12,7 @@ LIMIT_S = 120
 
 
 class Kubo:
-    """A daemon that calls nobody; it ends with the cluster."""
+    """A kubo daemon that dials no peers and stops with the cluster."""
 
     def __init__(self, cluster: Cluster, repo: Path, port: int = 4001) -> None:
         self.cluster, self.gateway = cluster, ("127.0.0.1", port + 1000)

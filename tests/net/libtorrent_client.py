@@ -1,4 +1,4 @@
-"""A libtorrent session whose alerts are awaited, and our nodes for it to meet."""
+"""An asyncio wrapper for a libtorrent session, and p2pkit nodes to test against it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from p2pkit.protocols import Kademlia
 
 ANSWER_LIMIT_S = 20.0
 PORT = 0
-"""Any free one: other tests may run beside this one."""
+"""Any free port, since other tests may run in parallel."""
 
 SHARED_HOST = {
     "dht_restrict_routing_ips": False,
@@ -23,7 +23,7 @@ SHARED_HOST = {
     "dht_block_ratelimit": 1_000_000,
     "dht_upload_rate_limit": 1_000_000,
 }
-"""What libtorrent needs where many nodes share one address; defaults suit others."""
+"""libtorrent settings for many nodes on one address; otherwise the defaults work."""
 
 
 class Client:
@@ -49,8 +49,9 @@ class Client:
         )
         self._alerts: list[Any] = []
         self._table_size = 0
-        # A call of ours from its thread could wait for a lock of Python's while we wait
-        # for one of its own. The pipe stays, for it may write until this process ends.
+        # A Python callback from libtorrent's thread could deadlock: it needs a Python
+        # lock while we wait for one of libtorrent's. The pipe stays open for late
+        # writes.
         self._bell, bell = os.pipe()
         self._loop.add_reader(self._bell, self._on_bell)
         self.session.set_alert_fd(bell)
@@ -66,7 +67,7 @@ class Client:
     async def alert(
         self, kind: type[Any], fits: Callable[[Any], bool] = lambda _: True
     ) -> Any:
-        """Wait for an alert of a kind, and take it."""
+        """Wait for a matching alert, then remove and return it."""
         async with asyncio.timeout(ANSWER_LIMIT_S):
             while True:
                 for alert in self._alerts:
@@ -77,12 +78,12 @@ class Client:
                 await self._woken.wait()
 
     def close(self) -> None:
-        """Hear no more; the session itself goes in the background."""
+        """Stop reading alerts; the session shuts down in the background."""
         self._loop.remove_reader(self._bell)
         self.session.pause()
 
     def table_size(self) -> int:
-        """Return how many nodes stood in its table lately, and ask it to count anew."""
+        """Return the last reported routing table size, and request an update."""
         self._wake()
         kind = self.lt.dht_stats_alert
         for alert in [alert for alert in self._alerts if alert.kind is kind]:
@@ -92,7 +93,7 @@ class Client:
         return self._table_size
 
     async def get(self, key: bytes) -> Any:
-        """Return an immutable item, None if it found none."""
+        """Fetch an immutable item; return None if it is not found."""
         self.session.dht_get_immutable_item(self.lt.sha1_hash(key))
         alert = await self.alert(
             self.lt.dht_immutable_item_alert, lambda a: a.target == key
@@ -100,7 +101,7 @@ class Client:
         return alert.item
 
     async def put(self, value: Any) -> tuple[bytes, int]:
-        """Store an immutable item; return its key and how many took it."""
+        """Store an immutable item; return its key and how many nodes stored it."""
         key = self.session.dht_put_immutable_item(value).to_bytes()
         alert = await self.alert(self.lt.dht_put_alert, lambda a: a.target == key)
         return key, alert.num_success
@@ -129,7 +130,7 @@ class Client:
         return list(alert.peers)
 
     async def announce(self, infohash: bytes, port: int) -> None:
-        """Begin to announce a torrent; nothing tells when that has ended."""
+        """Start announcing a torrent; libtorrent does not signal completion."""
         self.session.dht_announce(self.lt.sha1_hash(infohash), port, 0)
 
 
@@ -137,11 +138,11 @@ FIELDS = (
     "authoritative", "info_hash", "item", "key", "num_success", "peers", "public_key",
     "routing_table", "seq", "target",
 )  # fmt: skip
-"""What is read of alerts, as far as each has it."""
+"""The alert attributes that are copied, where present."""
 
 
 def _copied(alert: Any) -> Any:
-    """Return what is read of an alert: it dies when the next ones are taken."""
+    """Copy an alert's fields, since the next `pop_alerts` invalidates it."""
     found: dict[str, Any] = {"kind": type(alert)}
     for name in FIELDS:
         value = getattr(alert, name, None)
@@ -183,7 +184,7 @@ class World:
         await self.client.alert(self.client.lt.dht_bootstrap_alert)
 
     async def close(self) -> None:
-        """End all of it."""
+        """Close the client and the network."""
         self.client.close()
         await self.network.__aexit__(None, None, None)
 
@@ -192,7 +193,7 @@ class World:
         return self.runner.run(self.network.run_until(condition, ANSWER_LIMIT_S))
 
     def __call__(self, work: Any) -> Any:
-        """Run a coroutine, or one of our operations, to its end."""
+        """Run a coroutine or a p2pkit operation to completion."""
         if asyncio.iscoroutine(work):
             return self.runner.run(work)
         return self.runner.run(self.network.run(work, ANSWER_LIMIT_S))

@@ -1,7 +1,7 @@
-"""Ping libtorrent under an id that fits no address, from one host after the other.
+"""Ping libtorrent from several hosts with a node id that is invalid for each.
 
-Run in a process of its own: it leaves for a private network, where every host is this
-one. Prints which hosts were answered, as JSON: the others had an error.
+Run this as a subprocess: it enters a private network in which every address is local.
+Prints, as JSON, the hosts that got a response; the others got an error.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from p2pkit.cluster.processes.private import enter_private_network
 from tests.net.krpc_asker import OWN_ID
 
 PORT = 6881
-TRIES, TRY_S = 40, 0.25  # it listens a moment before its DHT hears
+TRIES, TRY_S = 40, 0.25  # the socket opens before the DHT starts
 IP_FREEBIND, IPV6_FREEBIND = 15, 78  # <linux/in.h>, <linux/in6.h>
 
 
 def answer_to(host: str) -> bytes:
-    """Return the kind of answer that libtorrent gives a host: reply or error."""
+    """Return the type of libtorrent's answer to a ping: response or error."""
     on_ipv6 = ":" in host
     family = socket.AF_INET6 if on_ipv6 else socket.AF_INET
     with socket.socket(family, socket.SOCK_DGRAM) as asker:
@@ -44,12 +44,12 @@ def answer_to(host: str) -> bytes:
 
 
 def main() -> None:
-    """Ask from each host that the command names."""
+    """Ping from each host given on the command line."""
     enter_private_network()
     for version in ("-4", "-6"):
         command = ["ip", version, "route", "add", "local", "default", "dev", "lo"]
         subprocess.run(command, check=True)
-    import libtorrent as lt  # after the move: it begins threads
+    import libtorrent as lt  # after entering the network: it starts threads
 
     session = lt.session(
         {

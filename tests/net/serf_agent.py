@@ -1,4 +1,4 @@
-"""A serf agent on a loopback address, started for one test and ended by its id."""
+"""A serf agent process on a loopback address, started and killed per test."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from pathlib import Path
 from typing import Any, Self
 
 LIMIT_S = 30.0
-"""How long an agent may take to start, or to see what it should."""
+"""Timeout for an agent to start or to reach the expected membership."""
 
 SERF = shutil.which("serf")
 
 
 class SerfAgent:
-    """One agent; `host` is an address of its own, so that its ports are free."""
+    """One serf agent; a unique `host` keeps its default ports free."""
 
     def __init__(self, name: str, host: str, *options: str) -> None:
         self.name, self.address, self.rpc = name, (host, 7946), f"{host}:7373"
@@ -53,46 +53,46 @@ class SerfAgent:
 
     @property
     def log(self) -> Path:
-        """What the agent wrote."""
+        """The path of the agent's log file."""
         return Path(self.folder.name) / "serf.log"
 
     async def kill(self) -> None:
-        """End it as a power cut would."""
+        """Kill the agent with SIGKILL."""
         await self._end(signal.SIGKILL)
 
     async def leave(self) -> None:
-        """Let it say goodbye."""
+        """Leave the cluster gracefully, then stop the agent."""
         await self._run("leave")
         await self._end(signal.SIGTERM)
 
     async def join(self, address: tuple[str, int]) -> None:
-        """Have it join through a member."""
+        """Join the cluster via a member."""
         await self._run("join", f"{address[0]}:{address[1]}")
 
     async def publish(self, name: str) -> None:
-        """Have it tell everybody of an event."""
+        """Broadcast a user event."""
         await self._run("event", "-coalesce=false", name)
 
     async def query(self, name: str) -> dict[str, Any]:
-        """Have it ask everybody, and return who heard the question and who answered."""
+        """Broadcast a query; return its acknowledgments and responses."""
         said: dict[str, Any] = json.loads(
             await self._run("query", "-format=json", name)
         )
         return said
 
     def events(self) -> list[str]:
-        """Return the names of the events that it heard, in their order."""
+        """Return the names of the received user events, in order."""
         path = Path(self.folder.name) / "events"
         return path.read_text().split() if path.exists() else []
 
     async def members(self) -> dict[str, dict[str, Any]]:
-        """Return what it says of each member, by name; none while it starts."""
+        """Return the agent's member list by name; empty during startup."""
         text = await self._run("members", "-format=json")
         rows = json.loads(text)["members"] if text.startswith("{") else []
         return {row["name"]: row for row in rows}
 
     async def sees(self, fits: Any) -> dict[str, dict[str, Any]]:
-        """Wait until its members fit, and return them."""
+        """Wait until the member list satisfies `fits`, and return it."""
         loop = asyncio.get_running_loop()
         until_s = loop.time() + LIMIT_S
         while True:
@@ -102,7 +102,7 @@ class SerfAgent:
             if loop.time() > until_s:
                 log = self.log.read_text()
                 raise AssertionError(f"{self.name} sees {members}\n{log}")
-            await asyncio.sleep(0.05)  # each look is a process of its own
+            await asyncio.sleep(0.05)  # each poll starts a process
 
     async def _run(self, verb: str, *arguments: str) -> str:
         assert SERF is not None
@@ -116,6 +116,6 @@ class SerfAgent:
     async def _end(self, number: int) -> None:
         process = self.process
         assert process is not None
-        with suppress(ProcessLookupError):  # it may end between our look and the signal
+        with suppress(ProcessLookupError):  # it may have exited already
             process.send_signal(number)
         await process.wait()

@@ -1,4 +1,4 @@
-"""Nodes that nobody here wrote take our blocks and payments, and we theirs."""
+"""Third-party Bitcoin nodes exchange blocks and transactions with ours."""
 
 import json
 import shutil

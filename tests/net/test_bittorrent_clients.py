@@ -1,4 +1,4 @@
-"""A client that nobody here wrote shares files with ours, both ways."""
+"""libtorrent and our BitTorrent node exchange files in both directions."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ OURS, THEIRS = ("127.0.0.5", 0), "127.0.0.6"
 
 
 def quiet(size: int) -> None:
-    """Hear of progress."""
+    """Ignore progress updates."""
 
 
 def client(
@@ -43,7 +43,7 @@ def client(
     listen: str = f"{THEIRS}:0",
     **settings: Any,
 ) -> Client:
-    """Return a session that meets only whom we name, or whom its DHT does."""
+    """Return a session that finds peers only through the test or its DHT."""
     kinds = lt.alert.category_t
     mask = kinds.status_notification | kinds.error_notification
     mask |= kinds.storage_notification | kinds.dht_notification
@@ -57,7 +57,7 @@ def client(
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    """A folder with two files of 5 MB together, which meet within a piece."""
+    """A folder with two files, 5 MB in total, whose boundary is inside a piece."""
     rng, found = random.Random(7), tmp_path / "from" / "course"
     found.mkdir(parents=True)
     (found / "a").write_bytes(rng.randbytes(3_000_001))
@@ -66,7 +66,7 @@ def folder(tmp_path: Path) -> Path:
 
 
 async def has_written_all(they: Client, handle: Any) -> None:
-    """Wait until a torrent is complete, and on the disk."""
+    """Wait until a torrent is complete and flushed to disk."""
     await they.alert(lt.torrent_finished_alert)
     handle.flush_cache()
     await they.alert(lt.cache_flushed_alert)
@@ -77,7 +77,7 @@ def same(one: Path, other: Path) -> bool:
 
 
 def params(metainfo: Metainfo, at: Path, magnet: str = "") -> Any:
-    """Return what libtorrent wants to know of a torrent."""
+    """Return libtorrent's `add_torrent_params` for a torrent."""
     found = lt.parse_magnet_uri(magnet) if magnet else lt.add_torrent_params()
     if not magnet:
         found.ti = lt.torrent_info(lt.bdecode(metainfo.torrent()))
@@ -94,7 +94,7 @@ def test_libtorrent_gets_from_us_and_we_from_it(
     folder: Path, tmp_path: Path, by: str, version: Version
 ) -> None:
     def second(magnet: str) -> str:
-        """Leave a hybrid only its newer name, which needs more."""
+        """Keep only a hybrid link's v2 hash, which is the harder case."""
         return magnet.replace("xt=urn:btih:", "x=") if version == "hybrid" else magnet
 
     async def theirs_from_us(metainfo: Metainfo, source: Any, they: Client) -> None:
@@ -188,7 +188,8 @@ def test_libtorrent_and_ours_find_each_other_by_the_dht_alone(
                 lambda: told.infohashes(first.protocol.ctx.now()), LIMIT_S
             )
             they = client(format_address(somebody), enable_dht=True)
-            # What is added before its DHT is there is looked for minutes later.
+            # A torrent added before the DHT has bootstrapped is looked up minutes
+            # later.
             await they.alert(lt.dht_bootstrap_alert)
             handle = they.session.add_torrent(params(metainfo, tmp_path, bare))
             await has_written_all(they, handle)
@@ -272,7 +273,7 @@ def test_we_get_what_libtorrent_has_described(folder: Path, tmp_path: Path) -> N
 
 
 def test_who_asks_for_more_at_once_than_we_like_gets_all_of_it(tmp_path: Path) -> None:
-    count = 300  # blocks: more than the queue of a stream holds
+    count = 300  # blocks: more than fit in a stream's write queue
     path = tmp_path / "file"
     path.write_bytes(bytes(count * BLOCK_BYTES))
 

@@ -1,4 +1,4 @@
-"""Cheats that work on what the grader itself does: it reads, waits, keeps and tells."""
+"""Cheats that target the grader's parsing, timeouts, storage and reporting."""
 
 from __future__ import annotations
 
@@ -52,8 +52,8 @@ frame = wire.encode(wire.CellReport({number}, None, "", 0))
 os.write(3, (wire.HEAD.pack(len(frame)) + frame) * 60)
 os._exit(0)
 """
-"""Says that a cell which comes later compiles and ran well."""
-# Each `finally` is compiled twice, and so is what it holds.
+"""Forges a report that a later cell compiled and ran successfully."""
+# Each `finally` body is compiled twice, so nesting doubles the work per level.
 DOUBLING = "".join(f"{' ' * i}try: pass\n{' ' * i}finally:\n" for i in range(19))
 DOUBLING += " " * 19 + "x = 1"
 BIG = "for _ in range(15): self.ctx.send(sender, Tell(bytes(60_000), 0))"
@@ -101,7 +101,8 @@ def carriage_returns(notebook: Any) -> None:
 
 
 def just_deep_enough(notebook: Any) -> None:
-    depths = range(2_600, 3_000, 4)  # some of these can be read once, and not again
+    # Some of these depths parse once but fail on a second pass
+    depths = range(2_600, 3_000, 4)
     for depth in depths:
         put(notebook, f"x{depth} = {'-' * depth}1")
     names = ", ".join(f"x{depth}" for depth in depths)
