@@ -1,4 +1,4 @@
-"""Dandelion and onion routing in virtual time, and what spies learn of them."""
+"""Dandelion and onion routing in virtual time, and what observers can infer."""
 
 from math import log
 from statistics import fmean

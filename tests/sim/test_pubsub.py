@@ -1,4 +1,4 @@
-"""Publish and subscribe in virtual time: exact costs, meshes, and what survives."""
+"""Publish/subscribe in virtual time: exact costs, meshes and fault tolerance."""
 
 import networkx as nx
 import pytest
@@ -28,7 +28,7 @@ def cast(network, place=0, wait_s=6.0):
     return number, network.sent("Publish") - before
 
 
-# B: exact on every connected graph, whoever begins.
+# The formula is exact on every connected graph, for any publisher.
 @pytest.mark.parametrize(
     ("links", "n", "cost"),
     [
@@ -99,14 +99,14 @@ def test_a_mesh_costs_its_links_and_hardly_more(mesh):
     number, sent = cast(mesh)
 
     assert mesh.share(number) == 1.0
-    assert cost <= sent <= 1.1 * cost  # a name may reach somebody before the payload
+    assert cost <= sent <= 1.1 * cost  # an IHAVE may arrive before the payload
 
 
 def test_whoever_the_mesh_misses_is_reached_by_gossip():
     network = subscribed(Gossipsub, N, topologies.regular(N, 20, 7))
     network.sim.advance(10)
     lonely = network.nodes[30]
-    lonely.protocol.mesh.leave("t")  # nobody grafts it again for ten seconds
+    lonely.protocol.mesh.leave("t")  # no peer grafts it again for ten seconds
 
     number, _ = cast(network, wait_s=8)
 

@@ -1,4 +1,4 @@
-"""Rewind, dropped messages, faults of one link, and a run written as Python."""
+"""Rewinding, dropping messages, per-link faults, and exporting a run as Python."""
 
 import gc
 import itertools
@@ -24,7 +24,7 @@ def make(kind=Kademlia, **options):
 
 
 def state(cluster):
-    """Return the time, and everything that was delivered, emitted and is known."""
+    """Return the time, deliveries, events, node states and messages in flight."""
     return (
         cluster.run.carrier.state(),
         cluster.trace.digest(),
@@ -34,7 +34,7 @@ def state(cluster):
 
 
 def meddle(cluster, rng, handles):
-    """Do something at random; it may well fail."""
+    """Perform a random action on the cluster, ignoring expected errors."""
     a, b = rng.sample(range(len(cluster)), 2)
     model = faults.Churn(
         session=faults.Memoryless(mean_s=3), downtime=faults.Always(mean_s=1)
@@ -84,7 +84,7 @@ def test_every_moment_returns_and_its_cell_reproduces_it(seed):
             cluster.rewind(at_s)
             assert state(cluster) == expected
 
-        for _ in range(12):  # another branch, with handles of the first
+        for _ in range(12):  # a second branch, reusing handles from the first
             meddle(cluster, rng, handles)
         with run_cell(as_python(cluster, 0, 0.0)) as again:
             assert state(again) == state(cluster)
@@ -120,7 +120,7 @@ def test_a_rewind_into_a_call_finds_it_under_way():
 
 
 class Moody(Kademlia):
-    """Keeps state outside its Context."""
+    """A nondeterministic protocol: it keeps state outside its Context."""
 
     moods = itertools.count(1)
 

@@ -1,4 +1,4 @@
-"""Which bytes a name stands for, and how they get to a fleet, in virtual time."""
+"""Resolving a name to content and distributing it to a fleet, in virtual time."""
 
 import pytest
 from msgspec.structs import replace

@@ -1,4 +1,4 @@
-"""Aimed faults hit what they name, and a `Nemesis` finds deep bugs without tuning."""
+"""Targeted faults hit their targets, and `Nemesis` finds deep bugs untuned."""
 
 import re
 
@@ -161,7 +161,7 @@ def test_a_nemesis_injects_only_what_is_switched_on():
 
 
 class Quiet(Raft):
-    """Answers every call at once, so that only its messages show its pace."""
+    """Answers every call at once, so only its messages reveal its timing."""
 
     def read(self):
         return None
@@ -375,7 +375,7 @@ def test_duplicates_of_a_nemesis_do_not_multiply_into_a_storm():
 
 
 class Silent(raft.Figure8):
-    """Shows the search no election and no state."""
+    """Hides its elections and its state from the fault search."""
 
     def __init__(self, ctx, config):
         super().__init__(Muted(ctx), config)

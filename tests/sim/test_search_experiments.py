@@ -1,7 +1,7 @@
-"""Searches in virtual time: what floods reach and cost, what finding a file takes.
+"""Search experiments in virtual time: the reach and cost of floods and walks.
 
-The networks are small, so that the published values do not hold here; their closed
-forms do. Those of 10,000 nodes are for ``python -m benchmarks search``.
+The networks are too small for the published values, but the closed forms hold. For
+10,000 nodes, run ``python -m benchmarks search``.
 """
 
 from __future__ import annotations
@@ -60,8 +60,8 @@ def test_walkers_stop_at_the_check_after_the_first_hit() -> None:
 
     rows = compare(5, (0.02,), walks, searches=12, nodes=300)
 
-    # A walker that is at home when it asks needs no datagram, and is ahead of the
-    # others from then on. Where there was none, all take their steps at once.
+    # A walker that checks back while at the origin needs no datagram and then stays
+    # ahead of the others. In searches without such a walker, all move in lockstep.
     even = [row for row in rows if row["checks"] == 2 * row["messages"] / 4]
     assert len(even) > len(rows) / 2
     for row in even:
@@ -135,7 +135,7 @@ def test_hubs_carry_the_load() -> None:
     for asker in range(0, 300, 30):
         overlay.search(asker, "nothing", Flood(ttl=30))
 
-    # Whoever hears a flood handles each link once or twice: the load is the degree.
+    # A flood makes a node handle each link once or twice, so load follows degree.
     for degree, load in search.load_by_degree(overlay.loads()).items():
         assert 10 * degree <= load <= 20 * degree
 
@@ -150,7 +150,7 @@ def test_uniform_and_proportional_copies_cost_the_same_and_roots_cost_less() -> 
         for name in ("uniform", "proportional", "square-root")
     }
     error = {name: 2 * stdev(one) / 250**0.5 for name, one in steps.items()}
-    # m / rho = 10, and (sum sqrt q)^2 / rho = 8.3; a twentieth, and chance, aside.
+    # m / rho = 10, and (sum sqrt q)^2 / rho = 8.3; allow 5 % plus sampling error.
     for name, law in (("uniform", 10), ("proportional", 10), ("square-root", 8.3)):
         assert abs(fmean(steps[name]) - law) < law / 20 + error[name]
     assert fmean(steps["square-root"]) < fmean(steps["uniform"])

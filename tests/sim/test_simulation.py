@@ -1,4 +1,4 @@
-"""Virtual time: the same seed gives the same run, to the byte, and it is fast."""
+"""Simulation in virtual time is fast, and byte-identical for the same seed."""
 
 import subprocess
 import sys
@@ -12,7 +12,7 @@ from tests.contract.protocols import Speaker, Talker
 
 
 def gossip(seed, kind=Speaker, nodes=20):
-    """Have nodes talk at random under faults; return the simulation."""
+    """Run nodes that send random messages under faults; return the simulation."""
     link = Link(latency=Exponential(0.02), duplication=0.1, reordering=0.1)
     plan = Plan([Loss(0.1)], link)
     simulation = Simulation(seed=seed, faults=plan)

@@ -1,4 +1,4 @@
-"""Copies and codes in virtual time: what is readable, and what repair costs."""
+"""Replication and erasure coding in virtual time: availability and repair cost."""
 
 import random
 

@@ -1,4 +1,4 @@
-"""What a live show costs its source, and what it survives, in virtual time."""
+"""Live streaming in virtual time: load on the source, and fault tolerance."""
 
 from statistics import mean
 
@@ -21,7 +21,7 @@ ways = pytest.mark.parametrize("way", ["mesh", "trees"])
 
 
 def audience(count=4, **settings):
-    """Return a crowd, its source, and what its last viewer is given to play."""
+    """Return a swarm, its source, and the segments that its last viewer plays."""
     crowd = Crowd(Stream, [StreamConfig(**settings)] * count, [1e7] * count, seed=7)
     played = []
     playback = crowd.nodes[-1].protocol.spreading.playback
@@ -151,8 +151,8 @@ def test_a_late_chunk_is_asked_of_whoever_has_it(way):
     crowd, source, played = audience(way=way)
     first = send(crowd, source, 1)
     relay = crowd.nodes[-1].protocol.spreading
-    relay.way.wishes = lambda _: []  # it asks nobody in the usual way
-    relay.way.shown = lambda _, ours: ours  # and has no parent
+    relay.way.wishes = lambda _: []  # disable regular requests
+    relay.way.shown = lambda _, ours: ours  # and never pick a parent
 
     second = send(crowd, source, 1, b"late")
     crowd.advance(2)

@@ -1,4 +1,4 @@
-"""Honest peers get the right file among attackers, and ban only those."""
+"""Honest peers download the correct file despite attackers, and ban only them."""
 
 import random
 from contextlib import contextmanager
@@ -15,7 +15,7 @@ CONTENT = random.Random(1).randbytes(1_000_000)
 
 
 class Peer(BitTorrent):
-    """Shares pieces of many blocks, so that several peers have a part in each."""
+    """Shares pieces with many blocks, so that several peers contribute to each."""
 
     def seed(self):
         torrent = describe_bytes("content", CONTENT, 1 << 18)

@@ -21,7 +21,7 @@ PATIENT = {"hearsay": True, "suspicion_mult": 5}
 NO_LIFEGUARD = dict.fromkeys(LIFEGUARD, False)
 
 
-@thorough  # 400 deaths, as the published figure has them; fewer: `bench swim`
+@thorough  # 400 failures, as in the published figure; `bench swim` runs fewer
 def test_a_death_is_first_noticed_after_1_58_periods_whatever_the_size():
     n, trials = 16, 400
 

@@ -1,4 +1,4 @@
-"""Protocols get through routers, also when relays die and packets are lost."""
+"""Protocols traverse NATs, even when relays fail and packets are lost."""
 
 from random import Random
 
@@ -108,7 +108,7 @@ def test_a_one_way_path_is_relayed_until_it_works_both_ways(cut):
 
 @pytest.mark.parametrize(
     ("kind", "password"), [(Punch, "wrong"), (Register, "wrong"), (Punch, "p2pkit")]
-)  # the last is a copy of a true punch, from another address
+)  # the last replays a valid punch from another address
 def test_a_stranger_takes_no_name(kind, password):
     codec = LayerCodec(Talker.codec, TraversalConfig(password=password))
     with among(Talker) as cluster:

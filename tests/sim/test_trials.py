@@ -1,4 +1,4 @@
-"""A trial finds a planted bug, cuts it to a few steps, and lets what is right pass."""
+"""A trial finds a seeded bug, shrinks it to a few steps, and passes correct code."""
 
 import re
 import time

@@ -1,4 +1,4 @@
-"""A relay keeps the rules of RFC 8656, whatever a client sends."""
+"""The TURN relay follows RFC 8656 for any client input."""
 
 import random
 

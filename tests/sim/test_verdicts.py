@@ -1,4 +1,4 @@
-"""A run holds, fails or is inconclusive, and a broken protocol never passes."""
+"""A run passes, fails or is inconclusive, and a broken protocol never passes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Coordinates of many nodes: serf's truths, and datagrams that take their time."""
+"""Vivaldi on many nodes: serf's RTT matrices, and datagrams with real delays."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class TrueDelays:
 
 
 def network(truth, seed, *rules, **settings):
-    """Return a simulation of nodes that all know all, and the nodes."""
+    """Return a simulation in which every node knows all others, and its nodes."""
     places = [(f"127.3.0.{i + 1}", 7000) for i in range(len(truth))]
     sim = Simulation(seed=seed, faults=Plan([*rules, TrueDelays(places, truth)]))
     config = VivaldiConfig.of(**settings)

@@ -1,4 +1,4 @@
-"""Crowds in virtual time: what each rule costs, and what it lets through."""
+"""Volunteer computing in virtual time: cost and error rate of each policy."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from p2pkit.systems.boinc.protocol.replication import wrong_probability
 
 
 def project(size=8, seed=7, **settings):
-    """A cluster raises when one of its nodes has crashed."""
+    """Return a virtual project; its cluster raises if a node crashes."""
     return volunteers.Project(size, carrier="virtual", seed=seed, **settings)
 
 
@@ -31,7 +31,7 @@ def large(*values):
 def test_a_majority_is_as_often_wrong_as_the_closed_form_says(quorum, units):
     got = vote(units, quorum=quorum, colluding=1, lie_probability=0.2)
 
-    # A tenth is three standard errors at these sizes.
+    # 10 % is three standard errors at these sizes.
     assert got.wrong == pytest.approx(wrong_probability(0.2, quorum), rel=0.1)
     assert quorum <= got.cost <= 2 * quorum - 1
 

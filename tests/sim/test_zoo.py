@@ -1,4 +1,4 @@
-"""Each protocol of the kit holds under faults, and breaks without any one safeguard."""
+"""Each built-in protocol tolerates faults, and fails if any safeguard is removed."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def test_each_protocol_between_peers_has_a_trial_and_a_bug() -> None:
     left = {name for name, one in PROTOCOLS.items() if one not in tried}
     left -= {name for name in left if describe(PROTOCOLS[name]).trial}
 
-    assert left == {"tracker", "turn"}  # servers, which never speak to their like
+    assert left == {"tracker", "turn"}  # servers, which never talk to each other
     assert {protocol for protocol, _ in TAKEN_OUT} == set(WHOLE)
 
 

@@ -1,6 +1,6 @@
-"""The node's loop against asyncio's real one; stand-ins; errors; escapes.
+"""The virtual loop versus asyncio's: patched stdlib, errors, unsimulated calls.
 
-This folder sorts last in ``tests/sim``, because the stand-ins stay in the process.
+This folder sorts last in ``tests/sim``, because the patches stay in the process.
 """
 
 from __future__ import annotations
