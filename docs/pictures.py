@@ -1,4 +1,4 @@
-"""Film the live view for the README; ``make notebooks`` runs this. Needs Chromium."""
+"""Record the README's GIF of the live view in Chromium; run by ``make notebooks``."""
 
 import io
 import shutil

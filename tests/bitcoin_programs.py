@@ -1,7 +1,7 @@
-"""A real Bitcoin node between two of ours, all in a network of their own.
+"""A real Bitcoin node between two of ours, all in a private network.
 
 ``python -m tests.bitcoin_programs PROGRAM [NAME=VALUE]...`` prints how long each step
-took, and fails at the first that does not come about. Settings are those of our nodes.
+took, and fails at the first that times out. The settings apply to our nodes.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from p2pkit.systems.bitcoin.protocol import COIN, Bitcoin, BitcoinConfig, Refuse
 FIRST, THEIRS, RPC_PORT = ("127.0.0.2", 18555), ("127.0.0.1", 18444), 18443
 LIMIT_S = 40.0
 NO_NETWORK = 77
-BCOIN_1_ADDRESS = "R9NVxTj2ewfiTUzAfn7FSsq9kxNt6fjaaZ"  # it has a prefix of its own
+BCOIN_1_ADDRESS = "R9NVxTj2ewfiTUzAfn7FSsq9kxNt6fjaaZ"  # it uses a different prefix
 
 BITCOIND = (
     "-regtest -datadir={} -bind=127.0.0.1 -port=18444 -rpcport=18443 -rpcuser=x "
@@ -43,7 +43,7 @@ OPTIONS = {
 
 
 def rpc(method: str, *params: Any) -> Any:
-    """Return the program's answer; None if it has none, as while it starts."""
+    """Make an RPC call; return None if there is no reply, as during start-up."""
     door = HTTPConnection(THEIRS[0], RPC_PORT, timeout=LIMIT_S)
     headers = {"Authorization": "Basic eDp4", "Content-Type": "application/json"}
     try:
@@ -91,7 +91,7 @@ async def meet(program: str, config: BitcoinConfig) -> dict[str, Any]:
         rival.mine(4)
         rival.bootstrap([FIRST])
         await step("it reorganizes 3 blocks", all_are_at(rival.tip().hash))
-        if program != "bcoin":  # whose wallet is a program of its own
+        if program != "bcoin":  # bcoin's wallet is a separate program
             rpc("createwallet", "w")
             a.pay(rpc("getnewaddress"), 5 * COIN)
             a.mine()

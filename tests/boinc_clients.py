@@ -1,4 +1,4 @@
-"""Unmodified BOINC clients, and the command's project, inside a cluster's network."""
+"""Unmodified BOINC clients and our project server, inside a cluster's network."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ PATIENCE_S = 150
 
 
 class Client:
-    """One client with a folder of its own."""
+    """A BOINC client with its own data folder."""
 
     def __init__(self, cluster: Cluster, folder: Path, number: int) -> None:
         self.cluster, self.folder = cluster, folder / f"client{number}"
@@ -47,7 +47,7 @@ class Client:
         return "\n".join(command.lines())
 
     def log(self) -> list[str]:
-        """Return what it has said since it started up."""
+        """Return the client's log lines since initialization."""
         said = "\n".join(self.program.lines())
         return said.partition("Initialization completed")[2].splitlines()
 

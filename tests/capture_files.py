@@ -12,7 +12,7 @@ SYN, FIN, RST, ACK = 2, 1, 4, 16
 
 
 def udp(payload: bytes, source: Address = A, to: Address = B) -> bytes:
-    """Return a datagram with its network header: IPv4, or IPv6 if the hosts are."""
+    """Return a UDP datagram with an IPv4 or IPv6 header, depending on the hosts."""
     ports = struct.pack("!HHHH", source[1], to[1], 8 + len(payload), 0)
     return ip(17, ports + payload, source[0], to[0])
 
@@ -36,7 +36,7 @@ def tcp(
 
 
 def ip(carried: int, body: bytes, source: str, to: str) -> bytes:
-    """Return what IP carries, with its header."""
+    """Return an IP packet with the given protocol number and payload."""
     hosts = ip_address(source).packed + ip_address(to).packed
     if len(hosts) == 32:
         return struct.pack("!IHBB", 0x60000000, len(body), carried, 64) + hosts + body
@@ -45,7 +45,7 @@ def ip(carried: int, body: bytes, source: str, to: str) -> bytes:
 
 
 def ethernet(packet: bytes, tags: int = 0) -> bytes:
-    """Return a frame of Ethernet, with so many VLAN tags."""
+    """Return an Ethernet frame with `tags` VLAN tags."""
     kind = b"\x86\xdd" if packet[:1] >= b"\x60" else b"\x08\x00"
     return bytes(12) + b"\x81\x00\x00\x07" * tags + kind + packet
 
@@ -58,7 +58,7 @@ LINKS = {
     113: lambda one: bytes(14) + ethernet(one)[12:],
     276: lambda one: ethernet(one)[12:14] + bytes(18) + one,
 }
-"""By link type, what puts a packet of IP into a frame of it."""
+"""By link type: a function that wraps an IP packet in a frame."""
 
 
 def pcap(
@@ -68,7 +68,7 @@ def pcap(
     link: int = 1,
     snaplen: int = 1 << 16,
 ) -> bytes:
-    """Return a classic file; packet i was taken at i seconds and i fractions."""
+    """Return a classic pcap file; packet i has timestamp i seconds and i ticks."""
     magic = 0xA1B23C4D if nanoseconds else 0xA1B2C3D4
     parts = [struct.pack(order + "IHHiIII", magic, 2, 4, 0, 0, snaplen, link)]
     for i, frame in enumerate(frames):
@@ -85,7 +85,7 @@ def block(kind: int, body: bytes, order: str = "<") -> bytes:
 
 
 def section(order: str = "<") -> bytes:
-    """Return the head of a section."""
+    """Return a section header block."""
     return block(0x0A0D0D0A, struct.pack(order + "IHHq", 0x1A2B3C4D, 1, 0, -1), order)
 
 
@@ -103,7 +103,7 @@ def interface(
 def packet(
     frame: bytes, at: int = 0, order: str = "<", number: int = 0, wire: int = 0
 ) -> bytes:
-    """Return a packet taken at `at` units of the clock of an interface."""
+    """Return a packet block with timestamp `at`, in the interface's time unit."""
     head = struct.pack(
         order + "IIIII", number, at >> 32, at & 0xFFFFFFFF, len(frame),
         wire or len(frame),
@@ -112,7 +112,7 @@ def packet(
 
 
 def name_block(names: dict[str, str], order: str = "<") -> bytes:
-    """Return a block of names of hosts."""
+    """Return a name resolution block."""
     body = b""
     for host, name in names.items():
         value = ip_address(host).packed + name.encode() + b"\0"

@@ -1,4 +1,4 @@
-"""What tests of captures share: whether there can be one, and what it holds."""
+"""Helpers for capture tests: opening a packet socket and reading capture files."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ def packet_socket() -> socket.socket:
 
 
 def begun(path: Path) -> Path:
-    """Return a capture that has nothing but its head."""
+    """Write a capture file with headers but no packets; return its path."""
     path.write_bytes(pcapng.section() + pcapng.interface("lo"))
     return path
 
 
 def packets_in(path: Path) -> list[bytes]:
-    """Return the bytes of every packet of a file of ours."""
+    """Return the bytes of every packet in a p2pkit capture file."""
     data = path.read_bytes()
     blocks = [one for one in pcapng.blocks(data) if one.kind == pcapng.PACKET]
     return [pcapng.packet_at(data, one.start)[2] for one in blocks]
 
 
 def payloads_in(path: Path) -> list[bytes]:
-    """Return what the datagrams of a file of ours carry."""
+    """Return the UDP payloads in a p2pkit capture file."""
     return [one[42:] for one in packets_in(path) if ends_of(one)]

@@ -16,9 +16,9 @@ LIMIT_S = 600.0
 
 
 class ChordRing:
-    """Nodes n000, n001, ... at hosts of their own, and chance for the test.
+    """A simulated ring of nodes n000, n001, ..., one per host, with a seeded RNG.
 
-    It has snapshots as a cluster has, so the oracles of ``check`` take it.
+    It provides snapshots like a cluster, so the oracles of ``check`` accept it.
     """
 
     def __init__(
@@ -41,7 +41,7 @@ class ChordRing:
         return node
 
     def join(self, n: int) -> None:
-        """Let n more nodes join, as many at once as are in already."""
+        """Join n more nodes, in waves that at most double the ring."""
         while n:
             inside = self.alive()
             wave = [self.add() for _ in range(min(n, max(1, len(inside))))]
@@ -49,7 +49,7 @@ class ChordRing:
             n -= len(wave)
 
     def begin_join(self, node: Any, inside: list[Any]) -> Any:
-        """Let a node begin to join through one of those inside."""
+        """Start joining a node through a random member of the ring."""
         via = [self.rng.choice(inside).me.address] if inside else []
         return node.protocol.bootstrap(via)
 
@@ -60,7 +60,7 @@ class ChordRing:
     def settle(
         self, rounds: int = 60, holds: Callable[[Any], Any] | None = None
     ) -> int:
-        """Let all nodes maintain until a claim holds; return after how many rounds."""
+        """Run maintenance on all nodes until a condition holds; return the rounds."""
         holds = holds or _is_whole
         for number in range(rounds):
             if holds(self):
@@ -73,11 +73,11 @@ class ChordRing:
         return [node for node in self.nodes if node.state == "alive"]
 
     def snapshot(self, details: bool = False) -> Snapshot:
-        """Return all nodes as they are now."""
+        """Return a snapshot of all nodes."""
         return Snapshot(self.sim.now(), tuple(map(_look, self.nodes)))
 
     def rejected(self) -> dict[str, int]:
-        """Return what all nodes refused, by reason."""
+        """Return the counts of rejected messages of all nodes, by reason."""
         return dict(self.snapshot().totals().rejected)
 
     def look_up(self, key: int) -> Contact:

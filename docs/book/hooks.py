@@ -32,7 +32,7 @@ MOVED = {
     "CONTRIBUTING.md": "docs/contributing.md",
     "SECURITY.md": "docs/security.md",
 }
-"""Files of the repository, and where they would stand in docs/ as pages."""
+"""Repository files, mapped to their page paths under docs/."""
 
 SEARCH_BOOSTS = {"course": 1.5, "labs": 0.5, "reference": 0.2}
 """By folder: a search for a term should find the lecture that explains it first."""

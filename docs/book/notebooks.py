@@ -18,7 +18,7 @@ EMPTY_HEADER = re.compile(r"<th([^>]*)></th>")
 class Page:
     """A notebook as Markdown.
 
-    Outputs stand in it as comments, which `with_outputs` replaces after the Markdown
+    Outputs are placeholder comments, which `with_outputs` replaces after the Markdown
     is rendered: HTML with handlers and blank lines would not survive that.
     """
 

@@ -1,4 +1,4 @@
-"""The reference pages: every promised name, and every command."""
+"""The reference pages: every public name and every command."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from p2pkit.cli.app import app
 from tests.docs.surface import COMMAND, find, promised
 
 MARK = re.compile(r"<!-- reference: (.*?) -->")
-"""In a page: the modules whose promised names it describes."""
+"""A page marker that lists the modules whose public names the page describes."""
 
 
 def described() -> list[tuple[str, str]]:
-    """Return (module, name) for each promised name; for a method, its class."""
+    """Return (module, name) for each public name; for a method, its class."""
     found = set()
     for name, _ in promised():
         if name.startswith(COMMAND) or inspect.ismodule(value := find(name)):
@@ -36,7 +36,7 @@ def described() -> list[tuple[str, str]]:
 
 
 def filled(pages: Mapping[str, str]) -> dict[str, str]:
-    """Return the pages with each promised name under the longest matching module."""
+    """Return the pages with each public name under the longest matching module."""
     prefixes = {
         prefix: page
         for page, text in pages.items()

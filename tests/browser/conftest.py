@@ -1,4 +1,4 @@
-"""A headless Chromium, and tabs that note what pages say and ask for."""
+"""A headless Chromium, and tabs that record console errors and requests."""
 
 import os
 import re
@@ -39,14 +39,14 @@ def browser():
     with sync_api.sync_playwright() as playwright:
         options = ["--disable-gpu"]
         if hasattr(os, "geteuid") and os.geteuid() == 0:
-            options.append("--no-sandbox")  # Chromium's own refuses root
+            options.append("--no-sandbox")  # Chromium's sandbox refuses root
         chromium = playwright.chromium.launch(executable_path=CHROMIUM, args=options)
         yield chromium
         chromium.close()
 
 
 class Visitor:
-    """A browser tab that notes what was said and asked for."""
+    """A browser tab that records console errors and requested URLs."""
 
     def __init__(self, tab):
         self.tab, self.said, self.asked = tab, [], []
@@ -55,9 +55,9 @@ class Visitor:
         tab.on("request", lambda request: self.asked.append(request.url))
 
     def _on_console(self, message):
-        # What tests themselves do to a canvas is not the page's fault.
+        # This warning comes from tests that read the canvas, not from the page.
         is_ours = "willReadFrequently" in message.text
-        # Nor that JupyterLab finds its own plugins slow on a busy machine.
+        # JupyterLab warns about its own slow plugins on a busy machine.
         is_ours |= bool(re.fullmatch(r"Plugin .* to activate\.", message.text))
         if message.type not in ("log", "debug", "info") and not is_ours:
             self.said.append(f"{message.type}: {message.text}")
@@ -72,7 +72,7 @@ class Visitor:
         return self
 
     def wait_for(self, place, text):
-        # A selector and no expression: the page forbids evaluating strings.
+        # Use a selector, not an expression: the page forbids evaluating strings.
         self.tab.wait_for_selector(f'{place}:has-text("{text}")', timeout=LIMIT_MS)
 
     def click(self, name):
@@ -83,16 +83,16 @@ class Visitor:
         return {urlsplit(url).hostname for url in self.asked} - {None}
 
     def look(self, expression, argument=None):
-        """Return what a JavaScript function of the (first) view and more returns."""
+        """Call a JavaScript function with the first view and `argument`."""
         view = "document.querySelector('.p2pkit').view"
         return self.tab.evaluate(
             f"async (more) => ({expression})({view}, more)", argument
         )
 
     def until(self, expression, argument=None, limit_ms=LIMIT_MS):
-        """Wait until such a function returns something true; return the milliseconds.
+        """Wait until a JavaScript function returns true; return the milliseconds.
 
-        The page looks at itself, so the way from here to there is not measured.
+        Polling runs inside the page, so the round trip to the browser is not measured.
         """
         waiting = f"""async (view, more) => {{
             const began = performance.now();

@@ -1,4 +1,4 @@
-"""JupyterLab as a person has it: by ``p2pkit lab`` or by itself, driven in Chromium."""
+"""JupyterLab, started by ``p2pkit lab`` or directly, and driven in Chromium."""
 
 import json
 import os
@@ -20,14 +20,14 @@ ADDRESS = re.compile(r"http://127\.0\.0\.1:\d+/lab\S*")
 
 
 def answers(address):
-    """Tell whether somebody listens: Jupyter prints its address a moment before."""
+    """Return whether the port is open; Jupyter prints its URL before it listens."""
     parts = urlsplit(address)
     with socket.socket() as one:
         return one.connect_ex((parts.hostname, parts.port)) == 0
 
 
 class Lab:
-    """A server on a folder of its own; a context manager."""
+    """A JupyterLab server with its own folder; a context manager."""
 
     def __init__(self, folder, *, is_plain=False):
         self.folder, self.is_plain = folder, is_plain
@@ -56,14 +56,14 @@ class Lab:
 
     def __exit__(self, *exc):
         self.process.terminate()
-        # Jupyter ends its kernels, but itself not if a request is still being served.
+        # Jupyter stops its kernels, but does not exit while it is serving a request.
         with suppress(subprocess.TimeoutExpired):
             self.process.wait(10)
         self.process.kill()
         self.process.wait()
 
     def address(self, tab):
-        """Return the address that it printed, once it has and answers there."""
+        """Wait until the server has printed its URL and listens; return the URL."""
         for _ in range(START_MS // 100):
             found = ADDRESS.search(self.log.read_text())
             if found and answers(found[0]):
@@ -118,7 +118,7 @@ class Notebook:
         self.opened_as_changed = None
 
     def open(self):
-        """Open it, and wait until its kernel is there."""
+        """Open the notebook and wait until its kernel is ready."""
         parts = urlsplit(self.lab.address(self.tab))
         base = f"{parts.scheme}://{parts.netloc}/lab"
         self.tab.goto(f"{base}/tree/{self.name}?{parts.query}&reset")
@@ -127,7 +127,7 @@ class Notebook:
         return self
 
     def run(self, place):
-        """Run a cell to its end; return what it wrote."""
+        """Run a cell to completion and return its output."""
         self.tab.evaluate(RUN, place)
         return self.output(place)
 
@@ -136,16 +136,16 @@ class Notebook:
         self.tab.evaluate(BEGIN, place)
 
     def output(self, place):
-        """Return what a cell wrote so far."""
+        """Return a cell's output so far."""
         return self.tab.evaluate(TEXT, place)
 
     def wrote(self, place, text):
-        """Wait until a cell has written something."""
+        """Wait until a cell's output contains `text`."""
         output = self.tab.locator(".jp-CodeCell").nth(place).locator(".jp-OutputArea")
         output.filter(has_text=text).wait_for(timeout=START_MS)
 
     def command(self, name, arguments=None):
-        """Do one of JupyterLab's own commands."""
+        """Execute a JupyterLab command."""
         self.tab.evaluate(
             "([name, some]) => jupyterapp.commands.execute(name, some).then(() => 0)",
             [name, arguments or {}],

@@ -223,7 +223,7 @@ def test_a_reply_starts_when_its_request_has_arrived_and_never_before(visitor, v
         return times.map((now) => view.pulses.passing(now).map(([one]) => one.source));
     }"""
 
-    # Under load the time of an animation frame lies before that of a new message.
+    # Under load, an animation frame's timestamp can precede that of a new message.
     assert visitor.look(shares, [4000, 5200, 5600]) == [[], ["n00"], ["n01"]]
 
 

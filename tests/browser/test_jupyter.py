@@ -29,7 +29,7 @@ CELLS = [
     "cluster.close()",
 ]
 
-# For each view, whether a node is drawn, and not in the gray of the dead.
+# For each view, whether a node is drawn as alive (not gray).
 LIVES = """name => [...document.querySelectorAll(".p2pkit")]
     .map(({ view: { stage, looks } }) =>
         !stage.shown.nodes.get(name).includes(looks.colors.states.dead))"""
@@ -55,7 +55,7 @@ def visitor(browser):
 
 @pytest.fixture(scope="module")
 def notebook(lab, visitor):
-    """The tour, open and watching; each test goes on where the last one ended."""
+    """The open notebook with a live view; each test continues from the previous one."""
     notebook = Notebook(lab, visitor.tab, "tour.ipynb").open()
     notebook.run(0)
     notebook.run(1)

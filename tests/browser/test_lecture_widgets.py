@@ -18,7 +18,7 @@ CELLS = [
 
 
 def guess_and_slide(tab, sliders):
-    """Do what a reader does, and require what the reader then sees."""
+    """Operate the widgets as a reader would, and check what is displayed."""
     number, choice = (tab.locator(".p2pkit-predict").nth(one) for one in (0, 1))
     number.get_by_role("button", name="Reveal").click()
     assert "42" not in number.inner_text()

@@ -1,4 +1,4 @@
-"""Chromium plays what viewers hand each other, and the live view shows who stalls."""
+"""Chromium plays a peer-to-peer stream, and the live view shows stalled viewers."""
 
 import json
 import subprocess
@@ -19,7 +19,7 @@ STATE = f"""() => {{
     return [performance.now() / 1000, seen.totalVideoFrames, seen.droppedVideoFrames];
 }}"""
 
-# The camera paints the second of the show as eight bits, black or white.
+# The camera stamps the stream's current second as eight black or white bits.
 STAMP = ",".join(
     ["drawbox=0:0:128:16:black:fill"]
     + [
@@ -94,7 +94,7 @@ def test_chromium_plays_on_when_a_peer_is_killed(
     sys.stdout.write(f"{shown=:.3f} {latency_s=:.1f} {copies=:.2f}\n")
     assert after[1] >= 0.95 * 25 * seconds
     assert visitor.hosts() == {"127.0.0.1"}
-    if seconds >= 30:  # these are by the wall clock, and need a quiet machine
+    if seconds >= 30:  # these depend on wall time and need an idle machine
         assert shown >= 0.95
         assert latency_s < 8
         assert copies <= 1.5

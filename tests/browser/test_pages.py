@@ -1,4 +1,4 @@
-"""The overlay's pages in a headless Chromium: alive, silent, and asking nobody."""
+"""Overlay pages in Chromium: they work without errors or external requests."""
 
 import signal
 import subprocess
@@ -12,7 +12,7 @@ from p2pkit.protocols import Bitcoin, BitTorrent, Kademlia
 from p2pkit.view import still
 from tests.browser.conftest import SEEN_AT
 
-# Whether a node is drawn in the gray of the dead.
+# Whether a node is drawn gray, that is, as dead.
 IS_GRAY = """(view, name) =>
     view.stage.shown.nodes.get(name).includes(view.looks.colors.states.dead)"""
 IS_GONE = "(view, name) => !view.stage.shown.nodes.has(name)"
@@ -62,7 +62,7 @@ def test_a_saved_picture_draws_the_overlay_without_asking_anyone(
     canvas = "document.querySelector('canvas')"
     assert visitor.tab.evaluate(f"{canvas}.width") > 500
     assert visitor.said == []
-    assert len(visitor.asked) == 2  # itself, and vis-network out of itself
+    assert len(visitor.asked) == 2  # the page, and its embedded vis-network
     assert "32 nodes" in visitor.tab.inner_text("#caption")
     assert "hop 1" in visitor.tab.inner_text("#legend")
     assert visitor.tab.evaluate("document.compatMode") == "CSS1Compat"
@@ -103,7 +103,7 @@ def test_a_click_on_an_edge_shows_its_traffic(visitor, browser, small):
 
         visitor.wait_for(".p2p-panel h2", pair.replace(" ", " and "))
         visitor.wait_for(".p2p-body", "Traffic in both directions")
-        # What another page has heard, Python has heard before.
+        # Python receives the selection before it forwards it to other pages.
         other.until("(view, pair) => view.settings.selected === pair", pair)
         assert view.selected == pair
         other.tab.close()
@@ -251,7 +251,7 @@ def test_the_demo_shows_real_processes_and_ends_clean(visitor):
         demo.stderr.close()
 
 
-# Colors on the map of pieces in a row of it, white and the ground left out.
+# Fraction of colored pixels in a node's row of the piece map.
 HAS = """(view, name) => {
     const { canvas, names, high, map, column, columns } = view.pieces;
     const y = 44 + (names.indexOf(name) + 0.5) * high;

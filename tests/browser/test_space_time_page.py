@@ -1,4 +1,4 @@
-"""The page of a space-time diagram in a headless Chromium: mouse, keyboard, silence."""
+"""The space-time diagram page in Chromium: mouse, keyboard, and no console errors."""
 
 import pytest
 

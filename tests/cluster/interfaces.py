@@ -1,4 +1,4 @@
-"""Asking which interfaces there are where a socket is: without a second, no way out."""
+"""List the network interfaces visible to a socket, to check network isolation."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def interfaces(opened: socket.socket) -> str:
 
 
 class Looker(Pinger):
-    """A node that looks, and tells."""
+    """A node that reports which interfaces it can see."""
 
     def interfaces(self, kind: str) -> str:
         with socket.socket(*KINDS[kind]) as opened:

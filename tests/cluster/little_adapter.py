@@ -1,4 +1,4 @@
-"""The adapter of the little server; apart from the tests, so hosts load it quickly."""
+"""The adapter for `little_server`; a separate module, so hosts import it quickly."""
 
 import socket
 import sys
@@ -12,7 +12,7 @@ PROGRAM = f"{sys.executable} -S {little_server.__file__}"
 
 
 class Little(Server):
-    """Its program is a daemon: the grandchild of a script that has exited."""
+    """An adapter whose server is a daemon: the grandchild of a script that exited."""
 
     call_timeout_s = 30.0
 

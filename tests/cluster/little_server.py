@@ -1,8 +1,8 @@
-"""A server for tests of external nodes; it binds no particular address.
+"""A server for tests of external nodes; it binds the wildcard address.
 
-Each TCP connection brings one line: ``get``, ``set VALUE``, ``heard``, ``exit``, or a
-host and one of these, which it passes on from an unbound socket. The value is a file.
-It counts the UDP datagrams that arrive.
+Each TCP connection carries one line: ``get``, ``set VALUE``, ``heard``, ``exit``, or a
+host and one of these, which it forwards from an unbound socket. The value is stored in
+a file. It counts the UDP datagrams that arrive.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""A tiny protocol for these tests: greet whom you are told of, and remember it."""
+"""A minimal protocol for these tests: it pings peers and remembers them."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class Noted(Event, frozen=True):
 
 
 class PingerConfig(Settings, frozen=True):
-    wait_s: float = 5.0  # a busy machine is slow; who expects silence waits less
+    wait_s: float = 5.0  # generous for busy machines; tests of timeouts lower it
 
 
 class Pinger:
@@ -67,7 +67,7 @@ class Pinger:
             operation.finish(self.ctx.now())
 
     def ping(self, address: Address, wait_s: float = 0.0) -> Operation[float]:
-        """Greet a peer; ends with the time of its answer."""
+        """Ping a peer; the result is the time at which the reply arrived."""
         self._count += 1
         number, operation = self._count, Operation[float]("ping")
 
@@ -118,7 +118,7 @@ class Pinger:
         self.notes.append("stopped")
 
     def note(self, text: str) -> int:
-        """Keep a text, and say so; returns how many there are."""
+        """Store a note, emit an event, and return the number of notes."""
         self.notes.append(text)
         self.ctx.emit(Noted(text))
         return len(self.notes)

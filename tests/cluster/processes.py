@@ -1,4 +1,4 @@
-"""What is left of a cluster: processes, descriptors, threads, files."""
+"""Helpers to detect leaked processes, descriptors, threads and files."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ def until(condition: Callable[[], object], limit_s: float) -> float:
 
 
 def below(pid: int | None = None) -> list[psutil.Process]:
-    """Return the processes that a process has started, and theirs."""
+    """Return all descendants of a process."""
     return psutil.Process(pid).children(recursive=True)
 
 
 def gone(processes: list[psutil.Process]) -> bool:
-    """Whether all of them have ended; one not yet reaped by its parent has."""
+    """Return whether all processes have exited; zombies count as exited."""
     return not any(map(_is_running, processes))
 
 
@@ -38,11 +38,11 @@ def _is_running(process: psutil.Process) -> bool:
     try:
         return process.is_running() and process.status() != psutil.STATUS_ZOMBIE
     except psutil.NoSuchProcess:
-        return False  # it ended between the two questions
+        return False  # it exited between the two calls
 
 
 def hosts_of(pid: int | None = None) -> list[psutil.Process]:
-    """Return the host processes: what the supervisors have forked."""
+    """Return the host processes, which are the children of the supervisors."""
     supervisors = psutil.Process(pid).children()
     return [host for one in supervisors for host in one.children()]
 
@@ -57,14 +57,14 @@ def possessions() -> set[object]:
     """Return the descriptors, threads, children and folders that this process has."""
     found: set[object] = {*threading.enumerate(), *below(), *private_folders()}
     for number in map(int, os.listdir("/dev/fd")):
-        with suppress(OSError):  # that of the listing itself is closed again
+        with suppress(OSError):  # the descriptor used by listdir is already closed
             found.add((number, os.fstat(number).st_ino))
     return found
 
 
 @contextmanager
 def leaving_nothing(within_s: float = 0.0) -> Iterator[None]:
-    """Hold that a block keeps nothing; what earlier tests left may go meanwhile."""
+    """Assert that a block leaks nothing; earlier leaks may disappear meanwhile."""
 
     def tasks() -> set[int]:
         return {one.id for one in psutil.Process().threads()}
@@ -75,4 +75,4 @@ def leaving_nothing(within_s: float = 0.0) -> Iterator[None]:
         until(lambda: possessions() <= before, within_s)
     else:
         assert not (left := possessions() - before), left
-    until(lambda: tasks() <= tasks_before, 5)  # the system ends them after the join
+    until(lambda: tasks() <= tasks_before, 5)  # OS threads can outlive the join

@@ -1,4 +1,4 @@
-"""A protocol that opens no hole by itself, and hides no loss by resending."""
+"""A protocol without automatic hole punching or retransmission."""
 
 from p2pkit.core import Message, MsgpackCodec, Protocol
 
@@ -8,7 +8,7 @@ class Word(Message, frozen=True):
 
 
 class Talker(Protocol):
-    """Sends only when it is told to, and once."""
+    """A node that sends one message per call, and nothing else."""
 
     codec = MsgpackCodec(Word)
     words = 0

@@ -1,4 +1,4 @@
-"""Amplification factors: those of the packets, and what the defense leaves of them."""
+"""Amplification factors, measured on packets, with and without the defense."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Arguments that make no sense are told in a sentence, before anything starts."""
+"""Invalid arguments raise a clear error before anything starts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One key besieged: before, during and after, with defenses off and on."""
+"""An eclipse attack on one key: before, during and after, with and without defenses."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def test_what_was_stored_before_is_read_until_it_expires() -> None:
 
     assert [one.phase for one in curve] == [BEFORE] * 4 + [DURING] * 4
     assert curve[4].contamination == 1.0
-    assert curve[4].success >= 0.75  # a quarter of the time: copies are still there
+    assert curve[4].success >= 0.75  # a quarter in, replicas still exist
     assert curve[7].success == 0.0
 
 
@@ -87,7 +87,7 @@ def test_the_bench_names_its_variants() -> None:
         list(rows("sieges"))
 
 
-# A process for each node, and copies have to expire once in each of the two networks.
+# One process per node, and the replicas must expire once in each of the two networks.
 @thorough
 @pytest.mark.timeout(240)
 def test_64_processes_lose_every_read_and_with_defenses_none() -> None:
@@ -109,7 +109,7 @@ def _until_besieged(siege: Siege, **settings: object) -> dict[str, Sample]:
     return found
 
 
-# A question handed on along one route would be good with odds of (1 - 0.5) ** 3.
+# A query forwarded along a single route would succeed with probability (1 - 0.5) ** 3.
 def test_liars_anywhere_hardly_harm_a_lookup_that_asks_the_k_nearest() -> None:
     found = [liars(seed, 0.5, nodes=48, lookups=20) for seed in (7, 8, 9)]
 

@@ -1,4 +1,4 @@
-"""Attackers inside a cluster: where they sit, what they run, and how they end."""
+"""Attackers in a cluster: their placement, settings and lifecycle."""
 
 from __future__ import annotations
 
@@ -78,10 +78,10 @@ def test_an_attacker_ends_and_comes_back_as_what_it_was(carrier: str) -> None:
 
 def test_a_class_from_a_cell_attacks(carrier: str) -> None:
     class Mute(Eclipse):
-        """Says nothing about the key."""
+        """An attacker that never replies."""
 
         def _on_query(self, sender: object, message: object) -> None:
-            """Leave every question unanswered."""
+            """Ignore every query."""
 
     with started(carrier, config=IMPATIENT) as cluster:
         (one,) = cluster.add_attackers(Mute, 1, target=KEY)

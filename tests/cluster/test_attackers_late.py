@@ -1,4 +1,4 @@
-"""Attackers that come late find the network as it is then."""
+"""Attackers that are added later get the current network conditions."""
 
 from __future__ import annotations
 
@@ -18,4 +18,4 @@ def test_an_attacker_obeys_the_link_of_the_moment_it_comes(carrier: str) -> None
         began_s = cluster.now()
         attacker.ping(cluster[0].address)
 
-        assert cluster.now() - began_s >= 0.2  # there and back
+        assert cluster.now() - began_s >= 0.2  # one round trip

@@ -1,4 +1,4 @@
-"""Bitcoin on sockets: the commands, and what Wireshark makes of the wire."""
+"""Bitcoin on sockets: the commands, and Wireshark's dissection of the traffic."""
 
 import json
 import subprocess
@@ -50,7 +50,7 @@ def test_callers_mine_and_pay_through_a_node_and_a_miner_goes_on(start, capsys):
 
 class Talkative(Bitcoin):
     def say_the_rest(self):
-        """Ask what a quiet run never needs to."""
+        """Send the message types that a normal run does not produce."""
         for stream in self.peers.ready:
             self.ctx.send(stream, m.Reject(b"tx", 16, b"dust", bytes(32)))
             self.ctx.send(stream, m.GetBlocks(self.chain.locator()))

@@ -17,7 +17,7 @@ AS_BITTORRENT = ("-d", "tcp.port==6881,bittorrent")
 
 
 def swarm(cluster: Cluster, content: bytes) -> list[bytes]:
-    """Share a file at the first node, and return what all others have got."""
+    """Share a file from the first node; return what each other node downloads."""
     link = cluster[0].share("lecture.txt", content)
     calls = [(i, "fetch", (link,)) for i in range(1, len(cluster))]
     return cluster.call_many(calls, in_flight=len(calls))

@@ -51,7 +51,7 @@ def test_the_grid_gives_the_same_results_and_the_same_sentences():
 
 
 def gated_jobs(folder, count):
-    """Return a file of jobs whose second half waits until a file is there."""
+    """Return a job file in which the second half waits for a ``go`` file."""
     (folder / "jobs.py").write_text(
         f"import os, threading\ninputs = range({count})\ndef job(x):\n"
         f"    while x >= {count // 2} and not os.path.exists({str(folder / 'go')!r}):\n"
@@ -61,7 +61,7 @@ def gated_jobs(folder, count):
 
 
 def kill_in_the_middle(cluster, first, jobs):
-    """Kill a server that has paid, and has work left; return the next one."""
+    """Kill a server after its first credit, with work left; return its successor."""
     first.wait("credited")
     first.program.kill()
     first.program.wait(PATIENCE_S)
@@ -163,7 +163,7 @@ def test_real_clients_go_on_after_kill_9_of_the_server(tmp_path):
 
 
 class Breaking(Boinc):
-    """Hangs up on each upload that begins at byte 0, when a part of it is there."""
+    """A server that drops each upload from byte 0 after receiving part of it."""
 
     def receive(self, sender, message):
         super().receive(sender, message)

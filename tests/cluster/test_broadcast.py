@@ -1,4 +1,4 @@
-"""Broadcast on real sockets: 64 processes, a catastrophe, virtual time beside it."""
+"""Broadcast among 64 processes: mass failure, and comparison with virtual time."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ LATENCY_S = 0.03
 
 
 def cluster_of(carrier: str) -> Cluster:
-    """Return 64 nodes, each in a process of its own if they are real."""
+    """Return 64 nodes; on real sockets, each runs in a separate process."""
     return Cluster(
         Plumtree, N, N, carrier=carrier, seed=7, progress="none", **SETTINGS
     ).wait_ready()
@@ -45,16 +45,16 @@ def arrived(cluster: Cluster, number: bytes) -> bool:
 
 
 def is_grown_together(cluster: Cluster) -> bool:
-    """Whether links that both ends know join all nodes, and no single one is needed."""
+    """Whether the symmetric links connect all nodes, without any bridge."""
     graph = views.linked(cluster.snapshot(), views.ACTIVE)
     both = views.connected(cluster) and views.symmetric(cluster)
     return bool(both) and not nx.has_bridges(graph)
 
 
 def measure(cluster: Cluster) -> dict[str, float]:
-    """Broadcast from twelve nodes in turn; return what the last eight took.
+    """Broadcast from twelve nodes in turn; return the cost of the last eight.
 
-    Links take their time, or the tree would show which process had its turn first.
+    Links have latency; otherwise the tree would only reflect process scheduling.
     """
     cluster.link(latency=Constant(LATENCY_S))
     hops, sent = [], []
@@ -62,7 +62,7 @@ def measure(cluster: Cluster) -> dict[str, float]:
         before = payloads(cluster)
         number = cluster[place * 5].broadcast(b"news")
         cluster.wait_until(lambda c, n=number: arrived(c, n), 20)
-        cluster.advance(0.4)  # what is still under way after the last arrival
+        cluster.advance(0.4)  # for messages still in flight after the last delivery
         sent.append(payloads(cluster) - before)
         hops.append(views.delivery(cluster.trace, number).last_hop)
     cluster.link()
@@ -81,7 +81,7 @@ def payloads(cluster: Cluster) -> int:
 
 @pytest.fixture(scope="module")
 def real() -> Iterator[Cluster]:
-    """The cluster on sockets, at rest."""
+    """The cluster on sockets, after it has converged."""
     with cluster_of("real") as cluster:
         settle(cluster)
         yield cluster
@@ -94,9 +94,9 @@ def test_coverage_hops_and_payloads_agree_with_virtual_time(real: Cluster) -> No
         ideal = measure(virtual)
     met = measure(real)
 
-    # All were reached, or `measure` had not ended. The overlays differ a little, and
-    # trees as timing does: the stated margins are 15 % of the flood's cost, 0.15 in
-    # redundancy, 5 hops in depth.
+    # All nodes were reached, or `measure` would have timed out. The overlays differ a
+    # little, and the trees depend on timing: the margins are 15 % of the flood's cost,
+    # 0.15 in redundancy, and 5 hops in depth.
     assert ideal["first"] == pytest.approx(cost, rel=0.05)
     assert met["first"] == pytest.approx(ideal["first"], rel=0.15)
     assert met["redundancy"] == pytest.approx(ideal["redundancy"], abs=0.15)
@@ -109,7 +109,7 @@ def test_a_partition_through_the_middle_heals(real: Cluster) -> None:
         number = real[1].broadcast(b"only one half hears")
         real.wait_until(lambda c: len(reached(c, number)) == N // 2, 20)
 
-    # What is said while one half-open link joins the halves may not reach the other.
+    # A broadcast may be lost while only one half-open link joins the halves.
     until(lambda: is_grown_together(real), 30)
     number = real[1].broadcast(b"one network")
 
@@ -147,12 +147,12 @@ def test_a_flood_costs_its_exact_price_on_sockets_as_well(
         cluster.wait_until(lambda c: arrived(c, number), 20)
         cluster.wait_until(lambda c: published(c) == cost, 20)
         assert views.delivered(cluster, number)
-        cluster.advance(0.2)  # nothing comes after it
+        cluster.advance(0.2)  # no further messages follow
         assert published(cluster) == cost
 
 
 def everybody_knows(cluster: Cluster) -> bool:
-    """Whether each node has heard of the subscription of each neighbor."""
+    """Whether each node knows the subscription of each neighbor."""
     nodes = cluster.snapshot(details=True).alive
     return all("t" in topics for n in nodes for _, topics in n.details["neighbors"])
 
