@@ -164,7 +164,7 @@ class Broadcast(GSet):
 
 
 class Long(Node):
-    """Echoes after a long line has been to lin-kv and back, and logs it."""
+    """Echoes after a very long value is written to lin-kv, read back and logged."""
 
     def echo(self, echo):
         yield "lin-kv", {"type": "write", "key": echo, "value": "é" * 200_000 + echo}

@@ -1,6 +1,6 @@
 """aria2, Transmission and qBittorrent exchange files with our nodes.
 
-Each runs with whatever would reach beyond loopback turned off.
+Each client runs with every feature that could reach beyond loopback disabled.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ def test_aria2_gets_from_us_by_our_udp_tracker_and_we_from_it(
         "interface": theirs[0], "listen-port": theirs[1], "dir": tmp_path / "aria2",
         "seed-ratio": "0.0", "summary-interval": 0, "async-dns": "false",
         "bt-enable-lpd": "false", "disable-ipv6": "true",
-        # Only with its DHT on does it ask trackers over UDP; it knows no node of it.
+        # aria2 uses UDP trackers only with its DHT on; it has no bootstrap nodes.
         "enable-dht": "true", "dht-listen-port": theirs[1],
         "dht-file-path": tmp_path / "dht",
         "bt-require-crypto": str(is_secretive).lower(), "bt-min-crypto-level": "arc4",
@@ -151,7 +151,7 @@ def qbittorrent(home: Path, listen: Address, folder: Path) -> list[Any]:
         ),
     ],
 )
-@thorough  # each takes some seconds to start, and we announce every ten
+@thorough  # clients start slowly, and we announce every 10 s
 @pytest.mark.timeout(180)
 def test_a_client_gets_a_folder_from_our_seeder(
     tmp_path: Path, client: Any, version: Any
@@ -185,7 +185,7 @@ def test_a_client_gets_a_folder_from_our_seeder(
 
 
 @needs("transmission-cli", "transmission-cli")
-@thorough  # it decides every ten seconds whom to give to
+@thorough  # it chooses which peers to unchoke every 10 s
 @pytest.mark.timeout(180)
 def test_we_get_from_transmission(tmp_path: Path) -> None:
     path, theirs = shared(tmp_path, 100_000_000), free("127.0.0.6")
@@ -197,7 +197,7 @@ def test_we_get_from_transmission(tmp_path: Path) -> None:
     async def get() -> Path:
         async with Network(seed=7) as network:
             node = network.add("n00", BitTorrent, ("127.0.0.5", 0))
-            node.protocol.use(round_s=1.0)  # it does not listen at once
+            node.protocol.use(round_s=1.0)  # retry until it listens
             node.protocol.meet([theirs])
             return await got(network, node, metainfo, tmp_path / "ours")
 

@@ -1,4 +1,4 @@
-"""What ffmpeg writes gets to a player; what is wrong with a playlist is said once."""
+"""ffmpeg's HLS output reaches a player; each playlist problem is reported once."""
 
 import asyncio
 import os
@@ -42,7 +42,7 @@ async def test_ffprobe_finds_both_streams_and_every_frame_at_a_viewer(tmp_path, 
 
 
 class Studio:
-    """A source in virtual time, with a screen of its own."""
+    """A simulated stream source with a local player buffer."""
 
     def __init__(self, folder):
         self.folder, self.sim, self.said = folder, Simulation(seed=7), []
@@ -56,7 +56,7 @@ class Studio:
             (folder / name).write_text(name)
 
     def send(self, *items, head="#EXT-X-TARGETDURATION:1", **saved):
-        """Write a playlist, let three seconds pass, and return all that was sent."""
+        """Write a playlist, advance three seconds, and return all the data sent."""
         lines = ["#EXTM3U", head, *(f"#EXTINF:1,\n{one}" for one in items)]
         (self.folder / "x.m3u8").write_text("\n".join(lines), **saved)
         for _ in range(3):

@@ -1,4 +1,4 @@
-"""A dumpcap that hangs is ended: what it wrote is kept, and a sentence says so."""
+"""A hung dumpcap is killed, its output is kept, and the report says so."""
 
 from __future__ import annotations
 

@@ -57,7 +57,7 @@ def holds(folder, data):
 
 
 def spoil_after_first_part(path):
-    """Change parts 1 and 2 without a trace in the file's size or time."""
+    """Corrupt parts 1 and 2 without changing the file's size or mtime."""
     before = path.stat()
     with path.open("r+b") as file:
         for offset in (PART_BYTES, 2 * PART_BYTES):

@@ -1,4 +1,4 @@
-"""A servent on real sockets, and a client that this project did not write: bytes."""
+"""A Gnutella servent on real sockets, tested with hand-written bytes."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ Play = Callable[[Network, Any], Awaitable[None]]
 
 
 def play(scene: Play, **settings: Any) -> None:
-    """Have a servent on a socket, and play a scene with it."""
+    """Start a servent on a socket and run a scenario against it."""
 
     async def run() -> None:
         async with Network(seed=7) as network:
@@ -37,7 +37,7 @@ def play(scene: Play, **settings: Any) -> None:
 
 @asynccontextmanager
 async def stream(node: Any, host: str = "127.44.9.1") -> AsyncIterator[Any]:
-    """Open a stream from a host of our own."""
+    """Open a TCP connection to the node from the given local host."""
     opened = await asyncio.open_connection(*node.me.address, local_addr=(host, 0))
     try:
         yield opened
@@ -64,7 +64,7 @@ def test_a_foreign_servent_shakes_hands_pings_and_searches() -> None:
             assert answer.startswith(b"GNUTELLA/0.6 200 OK\r\n")
             assert b"\r\nUser-Agent: p2pkit" in answer
             query = raw(0x80, b"\x80\0WORLD small\0")
-            writer.write(OK + raw(0x00, b"") + query)  # all at once, as some do
+            writer.write(OK + raw(0x00, b"") + query)  # pipelined, as some clients do
 
             kind, payload = await message(reader)
             assert kind == 0x01

@@ -1,4 +1,4 @@
-"""Wireshark's dissector names every message that servents send, none malformed."""
+"""Wireshark recognizes every Gnutella message we send; none is malformed."""
 
 from __future__ import annotations
 
@@ -32,13 +32,13 @@ KINDS = {
     0x80: "Query", 0x81: "QueryHit",
 }  # fmt: skip
 UNKNOWN = "Unknown"
-"""What the dissector of 4.0 calls Bye and the messages of vendors."""
+"""The label that Wireshark 4.0 gives to Bye and vendor messages."""
 
 Captured = tuple[Path, dict[str, int]]
 
 
 async def traffic(path: Path) -> dict[str, int]:
-    """Let servents do all that they can; return how many messages of a kind went."""
+    """Exercise every servent feature; return the number of messages sent by type."""
     config = GnutellaConfig(degree=3, one_hop=True)
     async with Network(seed=7) as network:
         hosts = [f"127.43.0.{i + 1}" for i in range(NODES)]
@@ -78,7 +78,7 @@ async def traffic(path: Path) -> dict[str, int]:
 
 
 def told(nodes: list[object]) -> bool:
-    """Whether neighbors know of the files that were shared last."""
+    """Return whether every node has advertised its shared files to a neighbor."""
     tallies = [node.counters.sent.get("Vendor") for node in nodes]  # type: ignore[attr-defined]
     return all(tally is not None for tally in tallies)
 
@@ -110,7 +110,7 @@ def test_every_message_is_named_and_none_is_malformed(captured: Captured) -> Non
     )
 
     assert tshark(path, "-Y", "_ws.malformed") == []
-    # Walkers ask at home by datagrams, which were not captured.
+    # Random walkers check back with their origin over UDP, which is not captured.
     assert 0 < seen["Vendor"] < counts["Vendor"]
     counts["Vendor"] = seen["Vendor"]
     assert dict(seen) == {kind: counts[kind] for kind in KINDS.values()}

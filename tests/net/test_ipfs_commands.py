@@ -1,4 +1,4 @@
-"""`p2pkit node ipfs` with its gateway, and `p2pkit get`, as people use them."""
+"""End-to-end tests of `p2pkit node ipfs`, its gateway, and `p2pkit get`."""
 
 import json
 import subprocess

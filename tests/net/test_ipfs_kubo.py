@@ -1,4 +1,4 @@
-"""kubo is the judge of our CIDs, our bitswap and our gateway."""
+"""Check our CIDs, Bitswap and gateway against kubo."""
 
 import json
 import socket

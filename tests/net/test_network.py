@@ -1,4 +1,4 @@
-"""What only real sockets show: what the system refuses, and what is left behind."""
+"""Behavior specific to real sockets: OS errors and resource leaks."""
 
 import asyncio
 import os
@@ -28,7 +28,7 @@ class LoopWithoutReaders(asyncio.SelectorEventLoop):
 
 
 async def in_time(work):
-    """Wait for `work`; under uvloop the limit of pytest never gets its turn."""
+    """Await `work` with a timeout; pytest's own timeout never fires under uvloop."""
     async with asyncio.timeout(10.0):
         await work
 
@@ -89,7 +89,7 @@ def test_nothing_is_left_behind(runner):
             one.protocol.close(two.me.address)
         assert asyncio.all_tasks() == {asyncio.current_task()}
 
-    for _ in range(10):  # whose turn it is when it ends differs
+    for _ in range(10):  # task order at shutdown varies
         runner.run(in_time(main()))
     before = sorted(os.listdir("/proc/self/fd"))
     runner.run(in_time(main()))
@@ -139,7 +139,7 @@ def test_what_the_kernel_refuses_is_counted():
     async def main():
         async with Network(seed=7) as network:
             one = network.add("n00", Speaker, ("127.0.0.1", 0))
-            everybody = "127.255.255.255", one.me.address[1]  # takes a right of its own
+            everybody = "127.255.255.255", one.me.address[1]  # needs SO_BROADCAST
             one.protocol.say(everybody, 1)
             assert one.counters.dropped == {"unreachable": 1}
 

@@ -1,4 +1,4 @@
-"""Clients that nobody here wrote meet a cluster in its private network."""
+"""Third-party clients interoperate with a cluster in its private network."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.cluster.private import needs_private_network
 from tests.net.serf_agent import SERF
 
 pytestmark = [
-    pytest.mark.timeout(90, method="thread"),  # real periods of a second each
+    pytest.mark.timeout(90, method="thread"),  # real one-second protocol periods
     needs_private_network,
 ]
 

@@ -1,4 +1,4 @@
-"""From which networks may anybody have any id? libtorrent says, and we agree."""
+"""We exempt the same networks from BEP 42's node id check as libtorrent does."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ HOSTS = [
     "198.18.0.1", "198.51.100.1", "203.0.113.1",
     "::1", "2001:db8::1", "100::1", "fc00::1", "fd12::1", "fe00::1", "fec0::1",
 ]  # fmt: skip
-"""Both sides of each edge, and networks that only Python calls private."""
+"""Both sides of each range boundary, and networks that only Python calls private."""
 
 
 def test_libtorrent_exempts_the_networks_that_we_exempt() -> None:

@@ -27,7 +27,7 @@ pytestmark = [
 
 
 class Stranger:
-    """A client and the loop that it is stepped in; the cluster needs neither."""
+    """A libtorrent client with its own event loop, separate from the cluster."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.runner = asyncio.Runner()

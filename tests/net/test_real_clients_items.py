@@ -1,4 +1,4 @@
-"""What a node answers to gets and puts of a stranger: BEP 44 by hand."""
+"""BEP 44 conformance: a node's responses to hand-written get and put queries."""
 
 from __future__ import annotations
 
@@ -138,7 +138,7 @@ def test_wrong_token_is_error_203(asker: Asker) -> None:
 
 
 def test_value_of_1000_bytes_is_kept_and_of_1001_is_error_205(asker: Asker) -> None:
-    fits, too_big = b"x" * 996, b"x" * 997  # "996:" are four bytes more
+    fits, too_big = b"x" * 996, b"x" * 997  # the "996:" prefix adds four bytes
     put(asker, key_of(fits), v=fits)
 
     assert asker.ask(b"get", target=key_of(fits))[b"v"] == fits

@@ -1,4 +1,4 @@
-"""What a node answers to a stranger with a socket: BEP 5, 32, 43 and 51 by hand."""
+"""BEP 5, 32, 43 and 51 conformance: a node's responses to hand-written queries."""
 
 from __future__ import annotations
 
@@ -227,7 +227,7 @@ GARBAGE = {
 def test_garbage_is_met_with_silence_or_an_error_and_life_goes_on(
     asker: Asker, raw: bytes
 ) -> None:
-    # A lenient reader may answer what is a ping apart from its notation.
+    # A lenient parser may answer pings that are valid except for their encoding.
     lenient = {GARBAGE[name] for name in ("unsorted keys", "deep in arguments")}
 
     for answer in asker.answers_to(raw):
@@ -268,7 +268,7 @@ def become_known(newcomer: Asker, own_id: bytes) -> None:
     ping = {b"a": {b"id": own_id}, b"q": b"ping", b"t": b"aa", b"y": b"q"}
     newcomer.send(bencode(ping))
     message: dict[bytes, Any] = {b"y": b""}
-    while message[b"y"] != b"q":  # its answer and its own ping come in either order
+    while message[b"y"] != b"q":  # its reply and its ping come in any order
         message = bdecode(newcomer.socket.recv(2048))
     reply = {b"r": {b"id": own_id}, b"t": message[b"t"], b"y": b"r"}
     newcomer.send(bencode(reply))

@@ -1,7 +1,7 @@
-"""A BitTorrent client that nobody here wrote joins 32 of our nodes.
+"""A libtorrent client joins a DHT of 32 of our nodes.
 
-Twice: our nodes each on a host of their own, where libtorrent runs with its defaults,
-and all on 127.0.0.1, where its limits for one address are lifted.
+Each test runs twice: with one host per node, where libtorrent keeps its defaults, and
+with all nodes on 127.0.0.1, where its per-address limits are lifted.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ pytest.importorskip(
 )
 
 PLACES = {
-    # With its defaults libtorrent's table takes one node of a /24 network.
+    # By default, libtorrent's routing table accepts one node per /24 network.
     "own hosts": ([f"127.40.{i}.1" for i in range(32)], {}),
     "shared host": (["127.0.0.1"] * 32, SHARED_HOST),
 }

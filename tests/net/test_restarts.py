@@ -1,4 +1,4 @@
-"""A network lets go of the former lives of its nodes."""
+"""A network releases the previous incarnations of restarted nodes."""
 
 import asyncio
 import weakref

@@ -1,4 +1,4 @@
-"""The ring and its recorder take every packet, once, and say what they could not."""
+"""The ring buffer and its recorder capture each packet once and report drops."""
 
 import socket
 

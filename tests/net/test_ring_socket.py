@@ -1,4 +1,4 @@
-"""Scapy's sniffers work unchanged on a ring, and lose nothing at the end."""
+"""Scapy's sniffers work unchanged on a ring socket and lose no packets on stop."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def sender() -> Iterator[socket.socket]:
 
 @pytest.fixture
 def there() -> Iterator[Address]:
-    """An address where datagrams are taken and nobody reads them."""
+    """The address of a bound UDP socket that is never read."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sink:
         sink.bind(("127.77.0.2", 0))
         yield sink.getsockname()

@@ -1,4 +1,4 @@
-"""Whatever ends a recording, what came before is kept, and one sentence says why."""
+"""When a recording fails, earlier packets are kept and the report gives the cause."""
 
 import resource
 import signal
@@ -23,12 +23,12 @@ NODES = {HERE: "n00", THERE: "n01"}
 NAMES = Names(NODES)
 TINY = {"blocks": 2, "block_bytes": 1 << 12}
 FINE = {"blocks": 64, "block_bytes": 1 << 12}
-"""Room for all that these tests say, in many small blocks."""
+"""A ring of many small blocks, large enough for all packets of these tests."""
 
 
 @pytest.fixture
 def say():
-    """Say numbered datagrams, to somebody: else each was answered by ICMP."""
+    """Send numbered datagrams to a bound socket, which avoids ICMP errors."""
     with (
         socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as here,
         socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as there,

@@ -1,4 +1,4 @@
-"""A leaf that nobody here wrote: bytes by hand over a socket, to a real ultrapeer."""
+"""A hand-written Gnutella leaf talks to one of our ultrapeers over a socket."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_it_is_taken_in_and_asked_only_what_its_table_has(cluster: Cluster) -> N
         stream.sendall(message(0x30, struct.pack("<BIB", 0, 65_536, 7)))
         stream.sendall(message(0x30, patch))
         cluster.wait_until(lambda c: c[0].inspect()["leaves"] >= 1, 10)
-        # What is asked after an answered Ping is asked after the table was read.
+        # The Pong proves that the ultrapeer has processed the routing table.
         stream.sendall(message(0x00, b""))
         while heard(stream)[0] != 0x01:
             pass

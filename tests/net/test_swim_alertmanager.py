@@ -1,4 +1,4 @@
-"""Alertmanagers, whose cluster is memberlist without serf, take our member in."""
+"""Our SWIM node joins Alertmanagers, which use memberlist without serf."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_alertmanagers_list_a_node_that_claims_no_more_than_memberlist() -> None
             assert await second.sees(3) == names
             assert await network.run_until(lambda: node.protocol.size == 3, LIMIT_S)
 
-            # Too long for a datagram, so it comes on a stream, and says nothing to us.
+            # Too long for a datagram, so it arrives on a stream; our node ignores it.
             await first.silence("x" * 2000)
             assert await network.run_until(
                 lambda: "User" in node.counters.received, LIMIT_S

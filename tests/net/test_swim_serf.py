@@ -1,4 +1,4 @@
-"""A serf agent, which nobody here wrote, is a member like any other."""
+"""Real serf agents and our SWIM nodes form one cluster."""
 
 from __future__ import annotations
 
@@ -19,24 +19,24 @@ from tests.net.serf_agent import SERF, SerfAgent
 
 pytestmark = [
     pytest.mark.skipif(SERF is None, reason="serf is not installed: apt install serf"),
-    pytest.mark.timeout(90, method="thread"),  # real periods of a second each
+    pytest.mark.timeout(90, method="thread"),  # real one-second protocol periods
 ]
 
 CONFIG = SwimConfig.local(probe_s=0.5, dead_probe_s=2.0)
 TELLING_ALL = SwimConfig.local(gossip_nodes=32, retransmit_mult=32)
-"""Gossip misses a member now and then, of agents too; so each of ours tells all."""
+"""Gossip can miss a member, also among agents, so our nodes send to all members."""
 
 LIMIT_S = 30.0
 ALIVE, FAILED, LEFT = "alive", "failed", "left"
 
 
 def host(number: int) -> str:
-    """Return a host of this process's own, so that tests may run side by side."""
+    """Return a host unique to this process, so that tests can run in parallel."""
     return f"127.{77 + number}.{os.getpid() >> 8 & 255}.{os.getpid() & 255 or 1}"
 
 
 class Watch:
-    """Nodes of ours, and what they reported."""
+    """Starts our nodes and records their events."""
 
     def __init__(self) -> None:
         self.records: list[Record] = []
@@ -55,7 +55,7 @@ class Watch:
         return nodes
 
     def when(self, name: str, state: str) -> list[float]:
-        """Return when each node of ours came to believe that of `name`, in order."""
+        """Return the times at which our nodes saw `name` enter `state`, in order."""
         return [
             one.at_s
             for one in self.records
@@ -64,7 +64,7 @@ class Watch:
         ]
 
     def events(self, node: Any) -> list[str]:
-        """Return the names of the events that a node heard, in their order."""
+        """Return the names of the user events that a node received, in order."""
         return [
             one.event.name
             for one in self.records
@@ -73,13 +73,13 @@ class Watch:
 
 
 def status(members: dict[str, Any], node: Any) -> str | None:
-    """Return how an agent shows a node of ours, or another agent by its name."""
+    """Return the status that an agent lists for one of our nodes, or for a name."""
     found = members.get(node if isinstance(node, str) else node.protocol.name)
     return found and found["status"]
 
 
 def beliefs(nodes: list[Any], name: str) -> set[str]:
-    """Return what nodes of ours believe of an agent now."""
+    """Return the states that our nodes currently list for an agent."""
     rows = [row for node in nodes for row in node.protocol.list_members()]
     return {row["state"] for row in rows if row["name"] == name}
 
@@ -136,7 +136,8 @@ def test_each_side_notices_a_death_on_the_other() -> None:
                 assert await network.run_until(
                     lambda: len(watch.when("visitor", "dead")) >= 2, LIMIT_S
                 )
-                # Found in at most 2n - 1 periods and one for the probe; then suspected.
+                # Detection takes 2n - 1 periods at most, one for the probe, then
+                # suspicion.
                 most_s = shortest_s(CONFIG, 4) * CONFIG.suspicion_max_mult
                 most_s += CONFIG.probe_s * (2 * 4 - 1 + 1)
                 assert watch.when("visitor", "dead")[1] - began_s < most_s

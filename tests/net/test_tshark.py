@@ -1,4 +1,4 @@
-"""Wireshark's dissector names every packet that our nodes send, none malformed."""
+"""Wireshark recognizes every KRPC packet that our nodes send; none is malformed."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ METHODS = {
 
 
 async def traffic(path: Path) -> None:
-    """Let a small overlay do all that it can, then wait until it is captured."""
+    """Exercise every operation on a small overlay, then wait for the capture."""
     async with Network(seed=7) as network:
         nodes = [
             network.add(f"n{i:02}", Kademlia, (f"127.41.0.{i + 1}", 0))
@@ -60,8 +60,8 @@ async def traffic(path: Path) -> None:
         infohash = Id.parse(os.urandom(20))
         await network.run(one.announce(infohash, 6999), LIMIT_S)
         assert await network.run(other.get_peers(infohash), LIMIT_S)
-        # tshark calls any empty string malformed, also the one that BEP 51 demands
-        # of a node without torrents, so only those are asked that have one.
+        # tshark flags any empty string as malformed, including the one that BEP 51
+        # requires from a node without torrents, so query only nodes that have one.
         holders = [n for n in nodes if infohash in n.protocol.inspect()["peers"]]
         for node in holders:
             if node.protocol is not one:
@@ -71,7 +71,7 @@ async def traffic(path: Path) -> None:
 
 
 def provoke(node: Address) -> None:
-    """Draw every error from a node, then send what marks the end."""
+    """Trigger each KRPC error on a node, then send the end-of-capture sentinel."""
     asker, signer = Asker(node, "127.41.9.9"), Signer()
     token = asker.ask(b"get", target=signer.target)[b"token"]
     fields = signer.signed(b"x", 3) | {"token": token}

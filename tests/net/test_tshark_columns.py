@@ -1,4 +1,4 @@
-"""Where Wireshark reads a capture too, both count, weigh and time it alike."""
+"""Our capture reader agrees with tshark on packet counts, sizes and timestamps."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ FIELDS = (
 
 
 def by_tshark(path: Path) -> list[tuple[int, float, str, bool]]:
-    """Return length, time and source of each packet, and whether it speaks KRPC."""
+    """Return each packet's length, time and source, and whether it is KRPC."""
     named = [part for field in FIELDS for part in ("-e", field)]
     command = ["tshark", "-n", "-r", str(path), "-T", "fields", "-E", "occurrence=f"]
     done = subprocess.run(
@@ -99,5 +99,5 @@ def test_packets_are_counted_weighed_and_timed_alike(tmp_path: Path, name: str) 
     )  # fmt: skip
     for ours, theirs in zip(found, by_tshark(path), strict=True):
         assert (ours[0], ours[1], ours[3]) == (theirs[0], theirs[1], theirs[3])
-        # Who sent a fragment shows to tshark in the last one alone.
+        # tshark shows the source port only on the last fragment.
         assert ours[2].startswith(theirs[2]) or ours[2][1:].startswith(theirs[2])

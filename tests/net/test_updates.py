@@ -1,4 +1,4 @@
-"""pip and apt install from peers, one of which lies."""
+"""pip and apt install packages from peers, one of which is malicious."""
 
 import asyncio
 import json
@@ -41,7 +41,7 @@ async def pip(said, into):
 
 
 async def apt(said, root):
-    """Install below a root of its own, without the settings of this machine."""
+    """Install with apt into a separate root, ignoring this machine's settings."""
     for folder in (
         "etc/apt/apt.conf.d", "etc/apt/preferences.d", "var/lib/apt/lists/partial",
         "var/cache/apt/archives/partial", "var/lib/dpkg", "var/log/apt",

@@ -1,4 +1,4 @@
-"""A node's web server, asked by the standard library's client."""
+"""A node's HTTP server, tested with the standard library's client."""
 
 import asyncio
 from contextlib import closing, suppress
