@@ -1,4 +1,4 @@
-"""A topology file gives the graph that was saved, or an error that names the cause."""
+"""`read_topology` returns the saved graph, or raises an error naming the cause."""
 
 import gzip
 import json

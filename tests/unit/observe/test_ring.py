@@ -1,4 +1,4 @@
-"""The oracles of a ring see what is wrong with it, and nothing else."""
+"""The ring oracles report every defect of a ring, with no false positives."""
 
 import pytest
 
@@ -9,7 +9,7 @@ IDS = (10, 50, 120, 200)
 
 
 class Still:
-    """A ring of four that a test bends: what each position knows, as data."""
+    """A four-node ring whose routing state is plain data that tests can corrupt."""
 
     def __init__(self):
         count = len(IDS)
@@ -92,8 +92,8 @@ def test_two_rings_are_two_cycles(ring):
 def test_a_dead_successor_is_passed_over_by_the_next_alive_one(ring):
     ring.dead = {1}
 
-    assert check.appendages(ring)  # the cycle holds
-    assert not check.ring(ring)  # and yet somebody follows the dead
+    assert check.appendages(ring)  # the cycle is intact
+    assert not check.ring(ring)  # but a node's first successor is dead
 
 
 def test_one_wrong_finger_is_named(ring):
@@ -117,7 +117,7 @@ def test_a_gap_is_a_wrong_finger_once_all_stand_where_they_should(ring, fingers,
     ring.places[1]["fingers"] = fingers
 
     assert gaps(ring.snapshot(), 8, id_bits=8) == {"n01": said}
-    assert gaps(ring.snapshot(), 8) == {}  # who does not know how wide ids are
+    assert gaps(ring.snapshot(), 8) == {}  # no finger check without id_bits
 
     ring.places[3]["predecessor"] = 50
     assert list(gaps(ring.snapshot(), 8, id_bits=8)) == ["n03"]

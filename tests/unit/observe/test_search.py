@@ -1,4 +1,4 @@
-"""The oracles of search, against graphs small enough to count by hand."""
+"""The search oracles, tested on graphs small enough to count by hand."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ HOME = ("127.0.0.1", 1)
 
 
 def by_hand(graph: nx.Graph, source: int, ttl: int) -> tuple[set[int], int]:
-    """Flood by rounds of messages, each with who sent it; nothing is computed ahead."""
+    """Simulate a flood round by round; return the nodes reached and messages sent."""
     heard, messages = {source}, 0
     waiting = [(source, one, ttl) for one in graph[source]]
     while waiting:
@@ -95,7 +95,7 @@ def test_one_message_too_many_is_not_the_law() -> None:
     ("heard", "hops", "ok"),
     [
         ({0: 0, 1: 1, 2: 2}, True, True),
-        ({0: 0, 1: 1, 2: 3}, True, False),  # by a longer way
+        ({0: 0, 1: 1, 2: 3}, True, False),  # by a longer path
         ({0: 0, 1: 1, 2: 3}, False, True),
         ({0: 0, 1: 1}, False, False),  # missed
         ({0: 0, 1: 1, 2: 2, 3: 3}, False, False),  # beyond its TTL

@@ -1,4 +1,4 @@
-"""One reader for all events that tell who told whom."""
+"""All dissemination events are read through one common interface."""
 
 import msgspec
 import pytest
@@ -14,7 +14,7 @@ HOME = ("127.0.0.1", 7000)
 
 
 class Word(Event, frozen=True):
-    """An event as somebody writes it who has never heard of `Heard`."""
+    """A user-defined event that does not derive from `Heard`."""
 
     size: int
     text: bytes

@@ -38,7 +38,7 @@ def test_a_digest_is_the_same_on_every_machine_and_in_every_version():
     trace.append(Record(1.5, "n00", Joined(neighbors=8)))
     trace.append(next(records(7)))
 
-    # Written down once: what moves it changes every recorded run.
+    # Pinned value: any change to it alters the digest of every recorded run.
     assert trace.digest()[:16] == "2538c72f90ba0a08"
 
 

@@ -1,4 +1,4 @@
-"""Oracles of views and deliveries, on overlays small enough to count by hand."""
+"""View and delivery oracles, tested on overlays small enough to count by hand."""
 
 import networkx as nx
 import pytest
@@ -15,7 +15,7 @@ def address(number):
 
 
 class Seen:
-    """A cluster whose nodes know each other as told; the dead know nobody."""
+    """A fake cluster whose nodes have the given views."""
 
     def __init__(self, knows, dead=(), kind="active"):
         self.trace = []

@@ -100,7 +100,7 @@ def listed(offset):
     ("calls", "anomaly"),
     [
         ([poll(3, 0, A), poll(4, 2), poll(5, 2, B, C), ALL], None),
-        ([poll(3, 0, A, B), poll(4, 1, A), ALL], None),  # assigned anew
+        ([poll(3, 0, A, B), poll(4, 1, A), ALL], None),  # reassigned
         ([COMMIT, listed(2), ALL], None),
         ([call(3, "poll", {"k": 8}, result={"k": None}), ALL], None),
         ([send(3, "d", None, outcome="unknown"), poll(4, 8, [8, "d"]), ALL], None),
@@ -276,7 +276,7 @@ def test_the_checker_agrees_with_trying_every_order(write):
             ]
             states.append(dict(rng.choice(states[-2:] + states[-1:])))  # maybe stale
             calls.append(txn(*executed(steps, states[-1]), at_s=at, takes_s=1.5))
-        last = executed([r(0, None), r(1, None)], states[-1])  # it reveals the orders
+        last = executed([r(0, None), r(1, None)], states[-1])  # reveals write order
         calls.append(txn(*last, at_s=9))
         fails = isolated(calls, "strict-serializable").outcome == "fails"
         is_right = has_serial_order(calls)

@@ -1,4 +1,4 @@
-"""A node with an honest peer, and a stranger who sends what it should not."""
+"""Validation rules, tested on a node with one honest and one misbehaving peer."""
 
 import pytest
 from msgspec.structs import replace
@@ -36,7 +36,7 @@ def coinbase(height=5, value=50 * COIN, lock=ANYONE, tag=b"x", witness=()):
 
 
 class Scene:
-    """Four blocks; of their rewards one is locked, one free for all, one too young."""
+    """A four-block chain with a locked, an anyone-can-spend and an immature reward."""
 
     def __init__(self, **settings):
         self.net = Regtest(maturity=2, redial_s=1e6, **settings)

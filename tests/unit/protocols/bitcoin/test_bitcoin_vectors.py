@@ -1,4 +1,4 @@
-"""Bytes that others have published, and bytes that nobody should send."""
+"""Published Bitcoin test vectors, and malformed input."""
 
 import hashlib
 
@@ -25,7 +25,7 @@ from p2pkit.systems.bitcoin.protocol.rules import subsidy
 from p2pkit.systems.bitcoin.protocol.wallet import Wallet, lock_of
 from p2pkit.systems.bitcoin.protocol.wire import KINDS
 
-# BIP 143, "Native P2WPKH": its first input is signed the old way, its second the new.
+# BIP 143, "Native P2WPKH": the first input is legacy, the second is SegWit.
 SIGNED = bytes.fromhex(
     "01000000000102fff7f7881a8099afa6940d42d1e7f6362bec38171ea3edf433541db4e4ad969f0000"
     "0000494830450221008b9d1dc26ba6a9cb62127b02742fa9d754cd3bebf337f7a55d114c8e5cdd30be"

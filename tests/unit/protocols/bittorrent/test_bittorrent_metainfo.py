@@ -1,4 +1,4 @@
-"""What torrents say, and what is not believed of it."""
+"""Parsing and validation of torrent files and magnet links."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def files(*paths: list[bytes]) -> bytes:
 
 
 def tree(piece_length: int, files: Any) -> bytes:
-    """Return an info dictionary of version 2 alone."""
+    """Return a v2-only info dictionary."""
     return info(
         length=None, pieces=None, piece_length=piece_length, meta_version=2,
         file_tree=files,

@@ -1,4 +1,4 @@
-"""One peer of a torrent, with the test as the other one."""
+"""One BitTorrent node, with the test acting as its remote peer."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ from tests.one_swarm_peer import (
 )
 
 METADATA = 3
-"""The number by which the test wants to hear of metadata."""
+"""The extension message id that the test advertises for ``ut_metadata``."""
 
 
 def answer(ctx: Streams, node: BitTorrent, content: bytes) -> int:
-    """Send what a leecher asks for, until it asks no more, or leaves; count blocks."""
+    """Answer block requests until they stop or the stream closes; return the count."""
     sent = 0
     while requests := ctx.take_all(m.Request):
         for _, one in requests:
@@ -96,7 +96,7 @@ def test_a_seeder_gives_to_whom_it_does_not_choke() -> None:
 
 
 def teach(node: BitTorrent, info: bytes) -> None:
-    """Say that we have metadata, and send these."""
+    """Advertise the metadata extension and send `info` as the metadata."""
     said = {b"m": {b"ut_metadata": METADATA}, b"metadata_size": len(info)}
     node.receive(OTHER, m.Extended(0, bencode(said)))
     head = bencode({b"msg_type": 1, b"piece": 0, b"total_size": len(info)})
@@ -115,7 +115,7 @@ def test_a_magnet_link_is_enough_and_a_false_dictionary_is_none() -> None:
 
     ctx.sent.clear()
     node.on_closed(OTHER)
-    node._banned.clear()  # as if an honest one had taken its place
+    node._banned.clear()  # as if an honest peer had replaced it
     greet(ctx, node)
     teach(node, META.info)
 
@@ -137,7 +137,7 @@ def test_what_a_peer_says_before_the_torrent_is_known_is_not_lost() -> None:
 
 
 def test_of_two_streams_between_two_peers_both_keep_the_same() -> None:
-    ctx, node = leecher()  # has called, and has the higher id
+    ctx, node = leecher()  # dialed first; has the higher id
     back, again = (OTHER[0], 50_000), (OTHER[0], 50_001)
 
     greet(ctx, node, back)
@@ -152,7 +152,7 @@ def test_of_two_streams_between_two_peers_both_keep_the_same() -> None:
 
 def test_who_hangs_up_on_open_words_is_called_in_secret() -> None:
     ctx, node = leecher()
-    shy = (OTHER[0], 7000)  # somebody else may be linked to us from its machine
+    shy = (OTHER[0], 7000)  # another peer on that host may be connected
     node.meet([shy])
     node.on_connected(shy)
     assert ctx.take(m.Handshake)[0] == shy

@@ -1,4 +1,4 @@
-"""Whom a peer gives to, and what it asks for next."""
+"""Choking and piece selection strategies."""
 
 from __future__ import annotations
 

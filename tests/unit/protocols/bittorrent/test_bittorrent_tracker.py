@@ -1,4 +1,4 @@
-"""A tracker, with the test as the peers that ask it."""
+"""A tracker, with the test acting as its clients."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from p2pkit.systems.bittorrent.protocol.tracker import (
 from tests.one_swarm_peer import Streams
 
 INFOHASH = bytes(range(120, 140))
-"""Some of these bytes are no UTF-8."""
+"""Includes bytes that are invalid UTF-8."""
 
 
 def tracker(**settings: Any) -> tuple[Streams, Tracker]:

@@ -1,4 +1,4 @@
-"""Two ends of a stream agree on a secret, whatever way its bytes come."""
+"""The encrypted handshake succeeds however the stream is segmented."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SAID = [m.Have(7), m.Piece(1, 0, b"lecture" * 100)]
 
 
 class End:
-    """One end, and the node behind it, which says hello when it is greeted."""
+    """One end of a stream, with a stub node that answers the peer's handshake."""
 
     def __init__(self, seed: int, name: bytes = META.infohash) -> None:
         self.stream, self.rng, self.name = (
@@ -49,7 +49,7 @@ class End:
 
 
 def talk(one: End, other: End, step: int) -> bytes:
-    """Let bytes go both ways until there are none; return all of them."""
+    """Deliver bytes in both directions until none are left; return all of them."""
     seen = b""
     while one.out or other.out:
         for source, target in ((one, other), (other, one)):

@@ -1,4 +1,4 @@
-"""Hashes of version 2: whoever knows the top of a tree can check any part of it."""
+"""BitTorrent v2 Merkle trees: any range of hashes is verifiable against the root."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ META = describe_bytes("lecture.txt", CONTENT, 1 << 14, version="v2")
 
 
 def top(asked: m.HashRequest, found: list[bytes]) -> bytes:
-    """Return where some hashes and their proofs lead to."""
+    """Return the root computed from the requested hashes and their proof."""
     row, index = found[: asked.length], asked.index
     proofs = found[asked.length :]
     while len(row) > 1:
@@ -75,7 +75,7 @@ def test_hashes_that_are_not_there_are_not_made_up() -> None:
 
 
 def learner() -> tuple[Streams, BitTorrent, Any]:
-    """Return a peer that knows a link, and has been told the info dictionary."""
+    """Return a node that has a magnet link and has received the info dictionary."""
     ctx = Streams()
     node = BitTorrent(ctx)
     operation = node.learn(Magnet.read(META.magnet([OTHER])))
@@ -89,7 +89,7 @@ def learner() -> tuple[Streams, BitTorrent, Any]:
 
 
 def tell(ctx: Streams, node: BitTorrent, tree: Tree) -> int:
-    """Answer a peer's questions for hashes until it has none; count them."""
+    """Answer all of the node's hash requests and return their number."""
     answered = 0
     while requests := ctx.take_all(m.HashRequest):
         for _, one in requests:

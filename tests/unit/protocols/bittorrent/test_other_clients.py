@@ -1,4 +1,4 @@
-"""What other clients do and the BEPs allow, shown to one node."""
+"""A node handles behavior that the BEPs allow and other clients use."""
 
 from p2pkit.core.libraries import bencode
 from p2pkit.protocols import BitTorrent

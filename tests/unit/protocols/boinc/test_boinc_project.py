@@ -1,4 +1,4 @@
-"""A project among hosts that the test plays: bad input is counted and loses nothing."""
+"""A project server with scripted hosts: bad input is counted and loses no work."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One node of the central index, with the test as everybody it meets."""
+"""One central-index node, with the test acting as all of its peers."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ INDEX, PEER = ("127.0.0.2", 6699), ("127.0.0.3", 6699)
 
 
 class Streams(Recorder):
-    """A recorder with streams: what was dialed, and what was closed."""
+    """A recorder that also records dialed and closed streams."""
 
     def __init__(self) -> None:
         super().__init__(codec=CentralIndex.codec)
@@ -44,7 +44,7 @@ def index(**settings: Any) -> tuple[Streams, CentralIndex]:
 
 
 def peer() -> tuple[Streams, CentralIndex]:
-    """Return a peer that an index has just welcomed."""
+    """Return a peer that has just logged in to an index."""
     ctx = Streams()
     node = CentralIndex(ctx)
     operation = node.bootstrap([INDEX])

@@ -8,7 +8,7 @@ from tests.one_position import OnePosition, place
 
 @pytest.fixture
 def one(recorders):
-    """Return a node at 100 of 256 whose finger 5, the first from 132 on, is 140."""
+    """Return node 100 on a ring of 256, whose finger 5 (start 132) is node 140."""
     one = OnePosition(recorders, successors=3)
     one.stand(90, [110])
     one.position.set_finger(5, place(140))

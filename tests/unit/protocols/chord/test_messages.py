@@ -1,4 +1,4 @@
-"""The wire of Chord is pinned: every tag, and a sample of each message."""
+"""Chord's wire format is pinned: every tag, and a sample of each message."""
 
 import hashlib
 

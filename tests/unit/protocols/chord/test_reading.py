@@ -1,4 +1,4 @@
-"""The way through the pages of Chord is whole: all are named, and all names exist."""
+"""Chord's package docstring lists every module, and everything it lists exists."""
 
 import re
 from pathlib import Path

@@ -18,7 +18,7 @@ def test_the_list_of_a_successor_that_answers_becomes_ours(one):
 
     one.reply(m.GetLinks, m.Links, one.names(100)[0], one.names(120, 130, 140))
     one.reply(m.Notify, m.Done)
-    one.reply(m.Ping, m.Done)  # then the predecessor is asked whether it lives
+    one.reply(m.Ping, m.Done)  # then the predecessor's liveness is checked
 
     assert one.after() == [110, 120, 130]
 
@@ -28,7 +28,7 @@ def test_a_nearer_successor_is_followed_only_when_it_has_answered(one):
     one.node.stabilize()
     one.reply(m.GetLinks, m.Links, one.names(105)[0], one.names(120))
 
-    assert one.after() == [110, 120]  # named, and not believed yet
+    assert one.after() == [110, 120]  # 105 is reported but not verified yet
     one.reply(m.GetLinks, m.Links, one.names(100)[0], one.names(110, 120))
     to = one.reply(m.Notify, m.Done)
     one.reply(m.Ping, m.Done)
@@ -40,7 +40,7 @@ def test_a_nearer_successor_that_is_dead_is_never_followed(one):
     one.stand(90, [110])
     one.node.stabilize()
     one.reply(m.GetLinks, m.Links, one.names(105)[0], one.names(120))
-    one.ctx.take(m.GetLinks)  # goes to 105, which says nothing
+    one.ctx.take(m.GetLinks)  # sent to 105, which does not reply
     one.ctx.advance(one.node.config.timeout_s)
     one.ctx.take_all(m.GetLinks)
 
@@ -67,7 +67,7 @@ def test_a_predecessor_is_taken_when_it_answers_and_not_before(one, before):
     assert one.before() == before
     one.reply(m.Ping, m.Done)
     assert one.before() == 95
-    if before is not None:  # and who stood there is told
+    if before is not None:  # the old predecessor is notified
         assert one.ctx.take(m.Displaced)[0] == place(before).address
 
 
@@ -129,7 +129,7 @@ def test_a_list_with_a_forged_contact_is_not_taken_over(recorders):
 
     with pytest.raises(RemoteProtocolError, match="does not belong to its address"):
         one.hear(peer.address, m.Links(request.tid, request.to, None, lie))
-    assert one.after() == []  # whoever lies is no successor of ours
+    assert one.after() == []  # the lying peer is dropped as successor
 
 
 @pytest.mark.parametrize("key", [b"", b"\x01\x02", b"\x00" * 20])

@@ -1,4 +1,4 @@
-"""What a position keeps, whatever it is asked to keep."""
+"""Versioning and capacity limits of the key-value store at a ring position."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Fingers, routes and successor lists, against the definition."""
+"""Finger tables, routes and successor lists match the paper's definitions."""
 
 import pytest
 
@@ -29,7 +29,7 @@ def test_one_lookup_fills_every_finger_up_to_the_node_it_found():
     fingers = Fingers(RING, place(8))
 
     assert fingers.set(0, place(14)) == 3  # 8 + 4 is before 14, 8 + 8 is not
-    assert fingers.set(5, place(8)) == 6  # nobody is half a ring away
+    assert fingers.set(5, place(8)) == 6  # no node is half a ring away
 
 
 def test_a_node_that_is_forgotten_leaves_no_finger():
@@ -46,7 +46,7 @@ def test_routes_name_the_nearest_before_a_key_first():
 
     assert [one.id for one in routes.before(54, 2)] == [42, 32]  # figure 5
     assert [one.id for one in routes.before(14, 9)] == []  # 14 itself is not before it
-    assert [one.id for one in routes.before(8, 1)] == [1]  # once around
+    assert [one.id for one in routes.before(8, 1)] == [1]  # wraps around
 
 
 def test_a_list_is_the_head_and_the_list_of_the_head_without_the_last():

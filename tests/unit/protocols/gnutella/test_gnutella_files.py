@@ -1,4 +1,4 @@
-"""Files over HTTP: what is asked for, what is answered, and how a fetch ends."""
+"""Gnutella file transfer over HTTP: serving, fetching and push requests."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def servent() -> OneServent:
 
 
 def ask(one: OneServent, line: str, number: int = 1, **headers: str) -> Http:
-    """Ask on a stream of one's own, and return the answer."""
+    """Send an HTTP request on a dedicated stream and return the response."""
     where = stream(number)
     if where not in one.node.streams:
         one.open(where)
@@ -56,8 +56,8 @@ def get(range_: str = "", method: str = "GET") -> tuple[str, dict[str, str]]:
         ("bytes=90-500", 206, 90, 100),
         ("bytes=-5", 206, 95, 100),
         ("bytes=99-99", 206, 99, 100),
-        ("Bytes 2-4", 206, 2, 5),  # as some servents say it
-        ("bytes=9-3", 200, 0, 100),  # no range, so all of it (RFC 2616, 14.35.1)
+        ("Bytes 2-4", 206, 2, 5),  # as some servents send it
+        ("bytes=9-3", 200, 0, 100),  # invalid: whole file (RFC 2616, 14.35.1)
         ("bytes=0-1,5-6", 200, 0, 100),
         ("lines=1-2", 200, 0, 100),
     ],
@@ -292,7 +292,7 @@ def test_a_range_that_is_none_is_one_sentence() -> None:
 
 
 def push_asked(servent: OneServent) -> m.Push:
-    """Let a fetch find that a link has the only stream to the file's servent."""
+    """Fetch from a servent that is already a neighbor; return the resulting Push."""
     servent.node.connect(PEER)
     servent.open(PEER)
     servent.greet(PEER, "GNUTELLA/0.6 200 OK")
