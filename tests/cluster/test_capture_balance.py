@@ -1,4 +1,4 @@
-"""The balance of a capture adds up to the packet, whatever befalls cluster and capture.
+"""A capture's balance accounts for every packet, even under faults and crashes.
 
 Each test runs with the kernel's ring and with the nodes' own taps.
 """
@@ -29,7 +29,7 @@ def cluster():
 
 
 def chat(cluster):
-    """Have nodes say as much as they can from now on."""
+    """Make the nodes send at full rate from now on."""
     addresses = cluster.addresses
     for node, to in zip(cluster, addresses[1:] + addresses[:1], strict=True):
         node.chat(to)
@@ -91,7 +91,7 @@ def test_nodes_that_end_and_begin_meanwhile_do_not_spoil_it(cluster, source):
 
     found = packets.balance
     assert found.closes
-    assert found.to_absent >= 10  # to the dead one; the new one was there for all
+    assert found.to_absent >= 10  # to the dead node; the new one received all
     assert found.unasked == []
 
 

@@ -45,7 +45,7 @@ def streams_by_pair(path):
 
 
 def not_within(some, more):
-    """Return the pairs for which `more` does not have in one piece what `some` has."""
+    """Return the pairs whose data in `some` is not a contiguous part of `more`."""
 
     def is_within(part, whole):
         return any(whole[i : i + len(part)] == part for i in range(len(whole)))
@@ -61,10 +61,10 @@ def were_reset(path):
 
 @pytest.fixture(params=["host", "private"])
 def both(request, tmp_path):
-    """Capture by tap what a cluster does, with one ring inside it and one around it.
+    """Capture a cluster by tap, nested between an inner and an outer ring capture.
 
-    Nodes talk on between the beginnings of two captures, and between their ends. So
-    the tap must have all that the inner ring has, and nothing that the outer lacks.
+    Nodes keep sending while the captures start and stop one after the other. So the tap
+    must have all that the inner ring has, and nothing that the outer lacks.
     """
     if request.param == "host":
         packet_socket().close()
@@ -88,7 +88,7 @@ def both(request, tmp_path):
 
 
 def put_and_get(cluster):
-    """Let every node store a value, and another find it."""
+    """Have every node store a value, and another node retrieve it."""
     keys = [cluster[i].put(b"value %d" % i) for i in range(8)]
     for i, key in enumerate(keys):
         assert cluster[(i + 3) % 8].get(key) == b"value %d" % i
@@ -105,7 +105,7 @@ def test_datagrams_are_the_same_packet_by_packet(both, addresses):
 
 
 def restart_some(cluster):
-    """Let nodes end their streams, and open new ones."""
+    """Restart two nodes, so that streams close and new ones open."""
     cluster.restart([2, 5])
     cluster.wait_ready()
 
@@ -118,7 +118,7 @@ def test_streams_carry_the_same_bytes_in_each_direction(both, protocol, addresse
     inner, tap, outer = map(streams_by_pair, files)
     assert len(inner) >= 4
     assert not_within(inner, tap) == set()
-    # What a node writes after its peer's reset has come never reaches the wire.
+    # Data written after the peer's reset has arrived never reaches the wire.
     assert not_within(tap, outer) <= were_reset(files[-1])
 
 

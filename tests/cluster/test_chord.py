@@ -1,4 +1,4 @@
-"""Chord over real sockets: joins and crashes at once, and lookups among many."""
+"""Chord over real sockets: concurrent joins and crashes, and lookups at scale."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def test_eight_join_at_once_and_a_third_of_the_processes_dies() -> None:
         cluster.wait_until(check.replicas, timeout_s=60)
         holders = {int(key): _holders(cluster, key) for key in keys}
         for index in rng.sample(range(32), 10):
-            if cluster[index].state == "alive":  # two may share a process, and its end
+            if cluster[index].state == "alive":  # two nodes may share a process
                 cluster.kill(index)
         gone = {node.name for node in cluster if node.state == "dead"}
         kept = [key for key in keys if not holders[int(key)] <= gone]

@@ -1,4 +1,4 @@
-"""What goes wrong, goes wrong by a plan or a model, on both carriers."""
+"""Faults from a plan or a churn model are injected on both backends."""
 
 from __future__ import annotations
 

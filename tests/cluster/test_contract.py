@@ -1,4 +1,4 @@
-"""The same verbs, the same answers, on both carriers."""
+"""Contract tests: the cluster API behaves the same on both backends."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def test_a_call_that_was_given_up_does_not_disturb_later_ones(cluster: Cluster) 
         cluster[0].ping(("127.9.9.9", 9), wait_s=2, timeout_s=0.05)
 
     before = cluster.now()
-    with pytest.raises(PeerUnreachable, match=r"127\.9\.9\.8"):  # after the other's end
+    with pytest.raises(PeerUnreachable, match=r"127\.9\.9\.8"):  # after the first ends
         cluster[1].ping(("127.9.9.8", 9), wait_s=2)
 
     assert cluster.now() - before >= 1.99

@@ -1,4 +1,4 @@
-"""Scapy asks nodes as any peer would, and crafted packets stay among the nodes."""
+"""Scapy can query nodes like a peer, and crafted packets stay inside the cluster."""
 
 from __future__ import annotations
 
@@ -197,7 +197,7 @@ def test_packets_may_come_one_by_one(private: Any) -> None:
 
 
 def test_sniffing_ends_with_the_count(cluster: Any) -> None:
-    """The node answers a sniffed question, so both are heard."""
+    """The sniffer sees both a request and the node's reply."""
     if cluster.network == "host":
         try:
             socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0).close()
@@ -205,7 +205,7 @@ def test_sniffing_ends_with_the_count(cluster: Any) -> None:
             pytest.skip(f"needs the right to open packet sockets: {error}")
 
     with cluster.sniffer(count=2, lfilter=lambda x: b"2:zz" in bytes(x)) as sniffer:
-        cluster.sr1(ping("zz"), node=2)  # nodes have talks of their own meanwhile
+        cluster.sr1(ping("zz"), node=2)  # the nodes have other traffic too
         sniffer.join(10)
 
     asked, answered = sniffer.results
@@ -245,7 +245,7 @@ def test_a_servent_is_greeted_and_pinged() -> None:
 
 
 @thorough
-@pytest.mark.timeout(120)  # the tests of this file once more, without rights
+@pytest.mark.timeout(120)  # reruns this file's tests without privileges
 def test_all_of_this_works_for_an_ordinary_user(ordinary_user: OrdinaryUser) -> None:
     report = ordinary_user.pytest(
         "tests/cluster/test_crafting.py", "-k", "not ordinary", limit_s=100

@@ -1,4 +1,4 @@
-"""Clusters in a script whose files, limits or libraries are not the usual ones."""
+"""Clusters in scripts with edited modules, low limits or unusual paths."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def edit(name, old, new):
 
 
 def run(folder: Path, code: str) -> list[str]:
-    """Run a script beside a package that is older than its interpreter."""
+    """Write a small package, run a script next to it, and return its output."""
     package = folder / "package"
     package.mkdir()
     (package / "__init__.py").write_text("")

@@ -1,4 +1,4 @@
-"""A cluster's feed: folded, it is the cluster; and it tells of every message."""
+"""A cluster's feed reproduces its state and accounts for every message."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def cluster(carrier: str) -> Iterator[Cluster]:
 
 
 class Viewer:
-    """Folds a feed, and keeps its frames."""
+    """A client that applies a feed's frames to a scene, and keeps them."""
 
     def __init__(self, cluster: Cluster, **options: float) -> None:
         self.cluster, self.feed = cluster, cluster.frames(**options)
@@ -45,7 +45,7 @@ class Viewer:
         return self.scene
 
     def difference(self) -> tuple[object, object]:
-        """Return what a snapshot has and the scene has not, and the other way."""
+        """Return what only the snapshot has, and what only the scene has."""
         scene, snapshot = self.look(), self.cluster.snapshot()
         graph = overlay_graph(snapshot)
         edges = {
@@ -141,7 +141,7 @@ def test_marks_and_what_was_let_go_are_all_messages(
     calls = [(i % 6, "ping", (cluster[(i + 1) % 6].address,)) for i in range(300)]
 
     cluster.call_many(calls)
-    cluster.restart(2)  # it counts from nothing again, and greets one node
+    cluster.restart(2)  # its counters restart at zero, and it pings one node
 
     cluster.wait_until(lambda _: viewer.told() >= 602, timeout_s=10)
     cluster.advance(0.2)

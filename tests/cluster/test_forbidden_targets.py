@@ -19,21 +19,21 @@ from tests.cluster.trespasser import Errand, Go, Trespasser
 
 
 class Twice:
-    """Doubles every packet, and holds one of the two back."""
+    """A fault rule that duplicates every packet and delays one copy."""
 
     def judge(self, packet: Packet, rng: object) -> Verdict:
         return Verdict((0.0, 0.02))
 
 
 class Trap:
-    """Somebody else on this machine, who ought to hear nothing."""
+    """Sockets outside the cluster that must receive nothing."""
 
     def __init__(self, host: str) -> None:
         self.datagrams, self.streams = both_sockets((host, 0))
         self.address = address_of(self.datagrams)
 
     def caught(self) -> list[str]:
-        """Return what came, both ways."""
+        """Return descriptions of any datagram and connection that arrived."""
         found = []
         with suppress(BlockingIOError):
             found.append(f"datagram {self.datagrams.recvfrom(2048)}")
@@ -67,7 +67,7 @@ def cluster() -> Iterator[Cluster]:
 
 
 def elsewhere(traps: list[Trap], cluster: Cluster) -> list[Address]:
-    """Return addresses that are none of the cluster's, in every disguise."""
+    """Return addresses outside the cluster, in various notations."""
     host, port = cluster.addresses[0]
     return [
         *(one.address for one in traps),

@@ -1,4 +1,4 @@
-"""Forged messages: tokens and answered pings tell the forger from the real one."""
+"""Spoofed messages: tokens and verification pings detect a spoofed source."""
 
 from __future__ import annotations
 
@@ -121,7 +121,7 @@ def test_neither_source_nor_target_may_be_somebody_else(network) -> None:
 
 
 @thorough
-@pytest.mark.timeout(150)  # the attacks' tests on sockets once more, without rights
+@pytest.mark.timeout(150)  # reruns the attack tests on sockets without privileges
 def test_all_of_this_works_for_an_ordinary_user(ordinary_user: OrdinaryUser) -> None:
     files = (f"tests/cluster/test_{one}.py" for one in ("forging", "forbidden_targets"))
 

@@ -1,4 +1,4 @@
-"""Gossip in 64 processes: every node hears, as virtual time says, and cuts heal."""
+"""Gossip in 64 processes: coverage matches virtual time, and partitions heal."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ from tests.sizes import large
 NODES = 64
 RUMORS = 12
 MARGIN = {"coverage": 0.03, "rounds": 2.0, "traffic": 0.1}
-"""How far 12 rumors on sockets may lie from 60 in virtual time: the share of nodes and
-the rounds as such, tellings as a share. Chance alone takes half of it."""
+"""Allowed difference between 12 rumors on sockets and 60 in virtual time: absolute for
+coverage and rounds, relative for traffic. Random variation takes about half."""
 
 
 def cluster_of(protocol: Any, carrier: str, seed: int, **settings: Any) -> Cluster:
@@ -42,7 +42,7 @@ def cluster_of(protocol: Any, carrier: str, seed: int, **settings: Any) -> Clust
 
 
 def spread(cluster: Cluster) -> list[Epidemic]:
-    """Begin rumors at many nodes, wait until nobody tells any, and measure each."""
+    """Start rumors at many nodes, wait until they die out, and measure each."""
     names = [node.name for node in cluster]
     rumors = [cluster[i].publish(b"rumor %d" % i) for i in range(RUMORS)]
     cluster.wait_until(lambda c: all(over(c, rumor) for rumor in rumors), 40)

@@ -1,4 +1,4 @@
-"""All hosts stand still for a moment, and go on whatever becomes of who asked."""
+"""`hold` pauses all hosts briefly, and they resume afterwards."""
 
 import pytest
 

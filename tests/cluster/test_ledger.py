@@ -1,4 +1,4 @@
-"""What nodes counted and what packets show agree, type by type and to the byte.
+"""Node counters and captured packets agree exactly, per message type.
 
 Each test runs with the kernel's ring and with the nodes' own taps.
 """
@@ -55,7 +55,7 @@ def compare_tables(cluster):
 def search_and_fetch(cluster):
     cluster[4].share("a quiet song.mp3", bytes(20_000))
     assert cluster[2].search("quiet song")
-    cluster.advance(0.3)  # the question still spreads when its answer is there
+    cluster.advance(0.3)  # the query is still spreading when its reply arrives
 
 
 def register_and_search(cluster):
@@ -84,7 +84,7 @@ def source(request):
 
 @pytest.fixture(scope="module", params=ACTIONS)
 def acting(request):
-    """A cluster that is ready, and what it shall do."""
+    """A ready cluster, and the workload to run on it."""
     kind = PROTOCOLS[request.param]
     with Cluster(kind, 8, 2, seed=7, progress="none") as cluster:
         cluster.wait_ready()
@@ -179,7 +179,7 @@ def test_a_capture_can_be_looked_at_while_it_goes_on(source):
             cluster.wait_until(lambda _: len(packets.table()) >= 6, 10)
             meanwhile = packets.table()
             row = meanwhile.iloc[-1]
-            with cluster.frames():  # what counts the traffic of pairs
+            with cluster.frames():  # an open feed counts traffic per pair
                 found = link_sections(Desk(cluster), row.source, row.destination)
             sections = {one["title"]: one.get("text") for one in found}
             assert cluster.captured is packets

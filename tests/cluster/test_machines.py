@@ -1,4 +1,4 @@
-"""The same cluster over many machines, for a user without any rights."""
+"""Clusters across several machines, run by an unprivileged user."""
 
 from __future__ import annotations
 

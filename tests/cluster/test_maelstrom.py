@@ -1,4 +1,4 @@
-"""``p2pkit maelstrom test`` with real processes: right nodes, broken ones, mistakes."""
+"""``p2pkit maelstrom test`` with real processes: correct, buggy and invalid nodes."""
 
 import json
 import os
@@ -153,7 +153,7 @@ def test_a_backlog_of_the_harness_is_named_as_the_cause(run, monkeypatch):
     now_s, read_lines = [0.0], process.Process.read_lines
 
     def slowly(self):
-        """Get no further than init, while each read advances the clock."""
+        """Return no lines after init, while each read advances the clock."""
         if now_s[0]:
             now_s[0], self.was_full = now_s[0] + 0.2, True
             return []

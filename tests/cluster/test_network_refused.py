@@ -1,4 +1,4 @@
-"""A machine that gives no private network says so, where, and what to change."""
+"""If a private network is refused, the error names the failed step and a fix."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_a_refused_network_is_told_with_advice_and_leaves_nothing(
 
 @needs_private_network
 def test_a_refusal_of_the_system_itself_is_told() -> None:
-    # Inside we may forbid it to those further inside, as an administrator may outside.
+    # Inside the namespace we can forbid nested ones, as an administrator can outside.
     script = f'echo 0 >/proc/sys/user/max_user_namespaces && exec "$0" -c "{WHY}"'
 
     with Cluster(Pinger, nodes=1, seed=7, network="private") as cluster:
@@ -68,8 +68,8 @@ def test_what_does_not_go_together_is_told(
         Cluster(Pinger, nodes=2, **{"network": "private", **arguments})
 
 
-# As Docker does by default: `unshare` fails, whatever it asks for. Four instructions of
-# <linux/bpf_common.h>: load the call's number; if it is 272, go on; refuse; allow.
+# Like Docker's default filter: `unshare` always fails. Four instructions of
+# <linux/bpf_common.h>: load the syscall number; compare with 272; refuse; allow.
 LIKE_DOCKER = """
 import ctypes, struct
 code = [(0x20, 0, 0, 0), (0x15, 0, 1, 272), (6, 0, 0, 0x50001), (6, 0, 0, 0x7FFF0000)]

@@ -1,4 +1,4 @@
-"""What people do in a notebook gives the same result on both backends."""
+"""Typical notebook workflows give the same result on both backends."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a student can do: everything here runs without any rights."""
+"""Tests that run without privileges, as a student would."""
 
 from __future__ import annotations
 

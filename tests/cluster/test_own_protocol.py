@@ -1,4 +1,4 @@
-"""Whoever writes a protocol of their own is told what is missing, and what broke."""
+"""Errors in a user-written protocol say what is missing and what crashed."""
 
 from __future__ import annotations
 
@@ -81,8 +81,8 @@ def test_a_codec_a_handler_and_a_verb_are_a_protocol(cluster, capsys):
     assert capsys.readouterr().out == "heard hi\n" * 3
 
 
-class seen(list[Any]):  # reads as a verb
-    """What each node shows of itself."""
+class seen(list[Any]):  # lowercase because it is used like a function
+    """The `inspect` details of each node, as attributes."""
 
     def __init__(self, cluster):
         super().__init__(
@@ -92,7 +92,7 @@ class seen(list[Any]):  # reads as a verb
 
 
 def test_a_crash_that_nobody_waited_for_is_told_once_with_its_line(cluster):
-    cluster.at(0.0, "call", 0, "greet", "divide")  # a call itself may tell already
+    cluster.at(0.0, "call", 0, "greet", "divide")  # a direct call could warn too early
 
     line = r"in receive at line \d+ of test_own_protocol.py: 1 / 0"
     with pytest.warns(CrashWarning, match=f"and 2 more crashed: Zero.*{line}") as told:

@@ -1,4 +1,4 @@
-"""Poisoners and misbehaving relays reach their own cluster, and nothing beside it."""
+"""Poisoners and misbehaving relays can reach only their own cluster."""
 
 from contextlib import closing
 

@@ -16,7 +16,7 @@ from p2pkit.systems.privacy.protocol.onion import Cell
 
 
 def is_quiet(cluster):
-    """Return whether all messages have arrived; reading receipts first misses none."""
+    """Return whether all messages have arrived; received counts must be read first."""
     received = sum(one.messages for one in cluster.counters.received.values())
     return received == sum(one.messages for one in cluster.counters.sent.values())
 
@@ -31,7 +31,7 @@ def cluster():
 
 @pytest.fixture
 def outside():
-    """A socket of this test's own, which is no node of the cluster."""
+    """A socket of the test that does not belong to the cluster."""
     with socket.socket(type=socket.SOCK_DGRAM) as own:
         own.bind(("127.0.0.1", 0))
         own.settimeout(30)
