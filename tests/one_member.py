@@ -1,4 +1,4 @@
-"""One SWIM member with the test as everybody it meets; all of it over the wire."""
+"""A single SWIM node; the test plays all its peers, through the real codec."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class StreamRecorder(Recorder):
 
 
 class OneMember:
-    """A member named by its id, `ctx` as its driver, and what peers may do to it."""
+    """A SWIM node with a recording context, and helpers to act as its peers."""
 
     def __init__(self, kind: type[Swim] = Swim, **settings: Any) -> None:
         self.ctx = StreamRecorder(1 << 159, HERE, codec=CODEC)
@@ -49,7 +49,7 @@ class OneMember:
         self.rejected: list[str] = []
 
     def know(self, *names: str) -> None:
-        """Have somebody show a table with members m1, m2, ... in it."""
+        """Add members m1, m2, ... to the node's list through a push-pull merge."""
         told = [self.alive(name) for name in names]
         entries = [m.Entry(one.node, one.address, b"", 1, 0, one.vsn) for one in told]
         self.node.sync.merge(m.PushPull(False, tuple(entries)))
@@ -59,7 +59,7 @@ class OneMember:
         return m.Alive(incarnation, name, at(int(name[1:])), b"", bytes(6))
 
     def hear(self, sender: Address, *messages: Any) -> None:
-        """Receive one datagram as it comes off the wire; count what is refused."""
+        """Deliver one datagram through the codec, and record any rejection."""
         whole = messages[0] if len(messages) == 1 else m.Compound(messages)
         try:
             self.node.receive(sender, CODEC.decode(CODEC.encode(whole)))
@@ -80,7 +80,7 @@ class OneMember:
         return self.node.members.by_name[name].incarnation
 
     def said(self, kind: type[Any]) -> list[tuple[Address, Any]]:
-        """Take everything of a kind that it sent, out of compounds too."""
+        """Drain the sent messages; return those of a type, unpacking compounds."""
         found = []
         for to, whole in self.ctx.take_all():
             parts = whole.parts if isinstance(whole, m.Compound) else (whole,)
@@ -88,7 +88,7 @@ class OneMember:
         return found
 
     def until(self, fits: Callable[[], bool], limit_s: float = 60.0) -> float:
-        """Let time pass until something holds; return how long it took."""
+        """Advance time until a condition holds; return the elapsed seconds."""
         began_s = self.ctx.now()
         while not fits():
             assert self.ctx.now() - began_s < limit_s, "it never came to hold"

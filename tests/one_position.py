@@ -1,4 +1,4 @@
-"""One Chord node with the test as everybody it meets; all of it over the wire."""
+"""A single Chord node; the test plays all its peers, through the real codec."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ OWN = 100
 
 
 def place(node_id: int) -> Contact:
-    """Return the contact of an id, at a host of its own."""
+    """Return a contact for an id, with a host derived from the id."""
     return Contact(node_id, (f"127.9.0.{node_id % 250 + 1}", 6881))
 
 
 class OnePosition:
-    """A node on a ring of 256 ids, its recorder, and what a peer may do to it."""
+    """A Chord node on a ring of 256 ids, and helpers to act as its peers."""
 
     def __init__(
         self, recorders: Callable[..., Recorder], own: int = OWN, **settings: Any
@@ -33,17 +33,17 @@ class OnePosition:
         self.claims = Claims(self.node.config)
 
     def stand(self, before: int | None, after: Sequence[int]) -> None:
-        """Be a member with this predecessor and these successors."""
+        """Mark the node as joined, with this predecessor and these successors."""
         self.position.joined = True
         self.position.predecessor = None if before is None else place(before)
         self.position.follow([place(one) for one in after])
 
     def hear(self, sender: Address, message: Any) -> None:
-        """Receive a message as it comes off the wire."""
+        """Deliver a message to the node after a round trip through the codec."""
         self.node.receive(sender, Chord.codec.decode(Chord.codec.encode(message)))
 
     def ask(self, sender: Contact, kind: type, *fields: Any) -> Any:
-        """Ask the node something; return its answer."""
+        """Send the node a request and return its reply."""
         raw = bytes([sender.id])
         to = bytes([self.position.me.id])
         self.hear(sender.address, kind(b"aa", raw, to, *fields))
@@ -57,13 +57,13 @@ class OnePosition:
         return Contact(request.to[0] if request.to else -1, address), request
 
     def reply(self, kind: type, answer: type, *fields: Any) -> Contact:
-        """Answer the oldest request of a kind as the peer it went to."""
+        """Reply to the oldest request of a type, as its recipient."""
         to, request = self.next_request(kind)
         self.hear(to.address, answer(request.tid, request.to, *fields))
         return to
 
     def names(self, *ids: int) -> tuple[Any, ...]:
-        """Return contacts as they cross the wire."""
+        """Return the contacts for these ids in wire format."""
         return self.claims.names([place(one) for one in ids])
 
     def after(self) -> list[int]:

@@ -1,4 +1,4 @@
-"""One servent with the test as everybody it meets; all of it over the wire."""
+"""A single Gnutella servent; the test plays all its peers, through the real codec."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from p2pkit.protocols.gnutella.wire import Greeting, Text
 from tests.recorder import Recorder
 
 CODEC = Gnutella.codec
-HERE: Address = ("127.9.0.1", 6346)  # who dials, of two that are told of a link
+HERE: Address = ("127.9.0.1", 6346)  # the lower address, so this side dials
 
 
 HOME: Address = ("127.9.3.1", 6346)
@@ -31,12 +31,12 @@ def hit(number: int = 1, **fields: object) -> m.QueryHit:
 
 
 def stream(number: int, host: int = 0) -> Address:
-    """Return where stream `number` comes from: a host of its own, unless told."""
+    """Return the remote address of stream `number`; its host is unique by default."""
     return (f"127.9.1.{host or number}", 40_000 + number)
 
 
 class StreamsRecorder(Recorder):
-    """A recorder with streams: what is sent on each waits to be taken."""
+    """A recording context that also records dials, closes and stream messages."""
 
     def __init__(self) -> None:
         super().__init__(1, HERE, codec=CODEC)
@@ -55,7 +55,7 @@ class StreamsRecorder(Recorder):
 
 
 class OneServent:
-    """A servent, `ctx` as its driver, and what others may do to it."""
+    """A servent with a recording context, and helpers to act as its peers."""
 
     def __init__(self, **settings: Any) -> None:
         self.ctx = StreamsRecorder()
@@ -63,22 +63,22 @@ class OneServent:
         self.rejected: list[str] = []
 
     def guard(self, call: Any, *arguments: Any) -> None:
-        """Call into the node as a driver does: what is refused is counted."""
+        """Call into the node as a driver does, recording protocol errors."""
         try:
             call(*arguments)
         except RemoteProtocolError as error:
             self.rejected.append(error.reason)
 
     def open(self, where: Address) -> None:
-        """Have a stream come up."""
+        """Notify the node that a stream has opened."""
         self.guard(self.node.on_connected, where)
 
     def gone(self, where: Address) -> None:
-        """Have a stream end."""
+        """Notify the node that a stream has closed."""
         self.guard(self.node.on_closed, where)
 
     def hear(self, where: Address, message: Any) -> None:
-        """Receive a message on a stream as it comes off the wire."""
+        """Deliver a message on a stream after a round trip through the codec."""
         data = message if isinstance(message, bytes) else CODEC.encode(message)
         try:
             decoded = CODEC.decode(data)
@@ -88,12 +88,12 @@ class OneServent:
         self.guard(self.node.receive_stream, where, decoded)
 
     def greet(self, where: Address, line: str, **headers: str) -> None:
-        """Say a step of a handshake."""
+        """Deliver one handshake message."""
         named = tuple((key.replace("_", "-"), text) for key, text in headers.items())
         self.hear(where, Greeting(line, named))
 
     def link(self, number: int, host: int = 0, **headers: str) -> Address:
-        """Link a peer that dials us; return its stream."""
+        """Complete the handshake of an inbound peer; return its stream."""
         where = stream(number, host)
         self.open(where)
         self.greet(where, "GNUTELLA CONNECT/0.6", **headers)
@@ -102,7 +102,7 @@ class OneServent:
         return where
 
     def taken(self, where: Address, kind: type = object) -> list[Any]:
-        """Take what was sent on a stream, oldest first."""
+        """Remove and return the messages sent on a stream, oldest first."""
         said = self.ctx.said
         mine = [one for to, one in said if to == where and isinstance(one, kind)]
         self.ctx.said = [
@@ -111,10 +111,10 @@ class OneServent:
         return mine
 
     def lines(self, where: Address) -> list[str]:
-        """Take the first lines of the texts that were sent on a stream."""
+        """Remove the text messages sent on a stream; return their first lines."""
         return [one.line for one in self.taken(where, Text)]
 
     @property
     def links(self) -> list[Address]:
-        """Where the open links lead."""
+        """The peer addresses of the open links."""
         return [edge.to.address for edge in self.node.neighbors()]

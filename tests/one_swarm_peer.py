@@ -1,4 +1,4 @@
-"""One BitTorrent peer, with the test as everybody it meets."""
+"""A single BitTorrent node; the test plays all its peers."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ OTHER = ("127.0.0.2", 6881)
 
 
 class Streams(Recorder):
-    """A recorder with streams: what was dialed, and what was closed."""
+    """A recording context that also records dialed and closed streams."""
 
     def __init__(self) -> None:
         super().__init__(codec=BitTorrent.codec)
@@ -39,14 +39,14 @@ class Streams(Recorder):
 
 
 def greet(ctx: Streams, node: BitTorrent, stream: Address = OTHER) -> None:
-    """Open a stream to a node, or take up the one that it has asked for."""
+    """Open an inbound stream or complete the node's dial, then exchange handshakes."""
     node.on_connected(stream)
     node.receive(stream, m.Handshake(META.infohash, THEIR_ID))
     assert ctx.take(m.Handshake)[1].infohash == META.infohash
 
 
 def seeder() -> tuple[Streams, BitTorrent]:
-    """Return a peer that has all, and somebody is linked to it."""
+    """Return a seeder with one connected peer."""
     ctx = Streams()
     node = BitTorrent(ctx)
     node.take_part(META, MemoryStore(CONTENT), (1 << META.count) - 1)
@@ -57,7 +57,7 @@ def seeder() -> tuple[Streams, BitTorrent]:
 
 
 def leecher() -> tuple[Streams, BitTorrent]:
-    """Return a peer that has nothing, and has called somebody."""
+    """Return a leecher that has no pieces and has dialed one peer."""
     ctx = Streams()
     node = BitTorrent(ctx)
     node.take_part(META, MemoryStore(META.length))

@@ -1,8 +1,8 @@
-"""An ordinary user: runs Python, or a choice of tests, without any rights.
+"""Run Python code or selected tests as an unprivileged user.
 
-A suite that runs as root would never notice what takes rights. So where it does, this
-gives root up for good, in a child: user, groups, every capability, and the way back
-to them. Elsewhere we are an ordinary user already.
+A suite that runs as root cannot notice code that needs privileges. Under root, a child
+process therefore permanently drops its user, groups and all capabilities. Otherwise the
+current user is already unprivileged.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ import pytest
 
 ROOT = Path(__file__).parents[1]
 USER = 61_234
-"""A user that no machine has. Not ``nobody``: inside a user namespace, files of
-everybody else would seem to be its own."""
+"""A uid that is unlikely to exist. Not ``nobody``: inside a user namespace, all
+unmapped users' files would appear to belong to it."""
 LIMIT_S = 60.0
 
 DROP = [
@@ -32,7 +32,7 @@ DROP = [
 
 
 class OrdinaryUser:
-    """Runs things as somebody without rights, at home in `home`."""
+    """Runs programs as an unprivileged user whose home folder is `home`."""
 
     def __init__(self, home: Path) -> None:
         self.home = home
@@ -43,7 +43,7 @@ class OrdinaryUser:
                 os.chown(one, USER, USER)
 
     def start(self, argv: list[str], **options: Any) -> subprocess.Popen[str]:
-        """Start a program in the folder of the repository; `env` adds to ours."""
+        """Start a program in the repository root; `env` extends the environment."""
         env = os.environ | {
             "HOME": str(self.home),
             "TMPDIR": str(self.home / "tmp"),
@@ -60,7 +60,7 @@ class OrdinaryUser:
     def run(
         self, argv: list[str], limit_s: float = LIMIT_S, **options: Any
     ) -> subprocess.CompletedProcess[str]:
-        """Run a program to its end; its stderr comes with its stdout."""
+        """Run a program to completion, with stderr merged into stdout."""
         both = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
         with self.start(argv, **both, **options) as process:
             try:
@@ -71,13 +71,13 @@ class OrdinaryUser:
         return subprocess.CompletedProcess(argv, process.returncode, said)
 
     def python(self, code: str, limit_s: float = LIMIT_S, **options: Any) -> str:
-        """Run Python code; return what it printed, or fail with it."""
+        """Run Python code and return its output; fail if it exits with an error."""
         done = self.run([sys.executable, "-c", code], limit_s, **options)
         assert done.returncode == 0, done.stdout
         return done.stdout
 
     def pytest(self, *selection: str, limit_s: float = LIMIT_S, **options: Any) -> str:
-        """Run tests, named as for pytest; return its report, or fail with it."""
+        """Run the selected tests and return pytest's report; fail if they fail."""
         fixed = ["-q", "-p", "no:cacheprovider", f"--basetemp={self.home}/tmp/pytest"]
         argv = [sys.executable, "-m", "pytest", *fixed, *selection]
         done = self.run(argv, limit_s, **options)
@@ -87,7 +87,7 @@ class OrdinaryUser:
 
 @pytest.fixture
 def ordinary_user() -> Iterator[OrdinaryUser]:
-    """Somebody without rights; the test is skipped where root cannot be given up."""
+    """An unprivileged user; skips the test if root privileges cannot be dropped."""
     with tempfile.TemporaryDirectory(prefix="ordinary-user-") as folder:
         user = OrdinaryUser(Path(folder))
         done = user.run([sys.executable, "-c", "import p2pkit, os; print(os.getuid())"])
@@ -98,7 +98,7 @@ def ordinary_user() -> Iterator[OrdinaryUser]:
 
 
 def is_root() -> bool:
-    """Whether there is root to give up."""
+    """Return whether this process runs as root."""
     return hasattr(os, "geteuid") and os.geteuid() == 0
 
 
@@ -106,7 +106,7 @@ def _dropping(argv: list[str], aside: Path) -> list[str]:
     for name in ("unshare", "setpriv", "mount"):
         if shutil.which(name) is None:
             pytest.skip(f"{name} is not here: install the package util-linux")
-    # Where all can be read anyway, no mount namespace has to be allowed either.
+    # If all paths are already readable, no mount namespace is needed.
     if not (closed := list(_closed_and_needed())):
         return [*DROP, *argv]
     script = "\n".join([*_open_up(closed, aside), 'exec "$@"'])
@@ -114,10 +114,10 @@ def _dropping(argv: list[str], aside: Path) -> list[str]:
 
 
 def _open_up(closed: list[tuple[Path, Path]], aside: Path) -> Iterator[str]:
-    """Yield what makes readable what Python needs, in a mount namespace.
+    """Yield shell commands that expose Python's folders in a mount namespace.
 
-    Root's home is often closed, and Python installed in it. An open, empty folder
-    takes its place, in which those folders alone appear again.
+    Python is often installed in root's home, which others cannot enter. That folder is
+    covered with an empty tmpfs, and only the needed folders are bind-mounted back.
     """
     kept = [(needed, aside / str(number)) for number, (_, needed) in enumerate(closed)]
     for needed, place in kept:
@@ -130,7 +130,7 @@ def _open_up(closed: list[tuple[Path, Path]], aside: Path) -> Iterator[str]:
 
 
 def _closed_and_needed() -> Iterator[tuple[Path, Path]]:
-    """Yield the outermost folder on the way that others cannot enter, and the end."""
+    """Yield (outermost inaccessible parent, folder) for each blocked folder."""
     for needed in sorted({Path(sys.base_prefix), Path(sys.prefix), ROOT}):
         for above in reversed(needed.parents):
             if not above.stat().st_mode & 0o001:

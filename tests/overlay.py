@@ -13,9 +13,9 @@ from p2pkit.sim import Simulation
 
 
 class Overlay:
-    """Nodes n0000, n0001, ... at hosts of their own, and chance for the test.
+    """Simulated Kademlia nodes on distinct hosts, with a seeded random generator.
 
-    They join in waves as large as what is there already, each through three nodes.
+    Nodes join in waves that double the network, each via three existing nodes.
     """
 
     def __init__(
@@ -32,7 +32,7 @@ class Overlay:
         self.grow(n)
 
     def grow(self, n: int) -> list[Any]:
-        """Let nodes join until there are `n`; return the new ones."""
+        """Add and join nodes until there are `n`; return the new ones."""
         before = len(self.nodes)
         while len(self.nodes) < n:
             known = self.alive()
@@ -52,21 +52,21 @@ class Overlay:
         return node
 
     def join(self, node: Any, known: list[Any]) -> Any:
-        """Let a node join through up to three of the known ones."""
+        """Bootstrap a node via up to three of the `known` nodes."""
         some = self.rng.sample(known, min(3, len(known)))
         return node.protocol.bootstrap([one.me.address for one in some])
 
     def alive(self) -> list[Any]:
-        """Return the nodes that have not ended."""
+        """Return the nodes that are alive."""
         return [node for node in self.nodes if node.state == "alive"]
 
     def maintain(self) -> None:
-        """Let every node do one round of its repair."""
+        """Run one round of maintenance on every node."""
         for operation in [node.protocol.maintain() for node in self.alive()]:
             self.sim.run(operation, 120)
 
     def run(self, operation: Any, limit_s: float = 120) -> Any:
-        """Run an operation to its end."""
+        """Run an operation to completion."""
         return self.sim.run(operation, limit_s)
 
     def truth(self, key: int, k: int = 8, without: Any = None) -> list[int]:
@@ -87,12 +87,12 @@ class Overlay:
         return done
 
     def sizes(self) -> list[int]:
-        """Return how many contacts each node has in its table."""
+        """Return the routing table size of each live node."""
         return [sum(1 for _ in node.protocol.neighbors()) for node in self.alive()]
 
 
 class Looked:
-    """A lookup that has ended: what it found, and what it took."""
+    """The result and cost of a finished lookup."""
 
     def __init__(self, operation: Any, found: list[Contact], right: bool) -> None:
         self.operation, self.found, self.right = operation, found, right
@@ -104,5 +104,5 @@ class Looked:
 
 
 def share_right(looked: list[Looked]) -> float:
-    """Return which share of lookups found exactly the k nearest."""
+    """Return the fraction of lookups that found exactly the k closest nodes."""
     return sum(one.right for one in looked) / len(looked)

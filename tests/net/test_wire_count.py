@@ -1,4 +1,4 @@
-"""Wire counts say what the kernel was given, whatever faults do on the way."""
+"""Wire counts match what was passed to the kernel, under any injected faults."""
 
 import socket
 import sys
@@ -24,7 +24,7 @@ def bench():
 
 
 class CountingSocket:
-    """Stands between a node and its socket, and counts what the kernel takes."""
+    """Wraps a node's `sendto` and records the datagrams that the kernel accepts."""
 
     def __init__(self, node):
         self.sendto, self.taken = node.sendto, []
@@ -71,7 +71,7 @@ def test_every_datagram_that_the_kernel_takes_is_counted_once(bench, link):
 def test_what_the_kernel_refuses_was_not_sent(bench):
     one, two, taken = counted(bench)
 
-    one.protocol.say(("127.0.0.1", 0), 1)  # no address of ours
+    one.protocol.say(("127.0.0.1", 0), 1)  # invalid destination
     one.protocol.say(two.me.address, 2)
     one.send_now(two.me.address, b"x" * (MAX_DATAGRAM_BYTES + 1))
 

@@ -1,4 +1,4 @@
-"""Scapy's tools give back every socket that they opened, even if they fail."""
+"""The Scapy tools close every socket that they open, even on failure."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ ALL = ring.of_network("127.0.0.0/8")
 
 
 class Sockets:
-    """Opens a datagram socket whatever is asked for: the kernel gives it no ring."""
+    """A socket factory that always opens UDP sockets, which cannot have a ring."""
 
     def __init__(self) -> None:
         self.opened: list[socket.socket] = []

@@ -1,4 +1,4 @@
-"""The form that every lecture has; `run_lectures.py` runs them."""
+"""Structural checks for every lecture; `run_lectures.py` executes them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The reading order has every lecture, and the student's copy keeps its promises."""
+"""The reading order covers all lectures; the student copy has no checks or outputs."""
 
 import ast
 import json

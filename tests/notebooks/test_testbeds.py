@@ -1,4 +1,4 @@
-"""The lecture on spoofing runs without root, with a private network and without."""
+"""The spoofing lecture runs without root, with or without a private network."""
 
 import sys
 
@@ -17,7 +17,7 @@ LOCKED = [
     'echo 0 >/proc/sys/user/max_user_namespaces; exec "$@"', "sh",
     "setpriv", "--inh-caps=-all", "--bounding-set=-all",
 ]  # fmt: skip
-"""As a locked container: a user namespace of our own that allows no further ones."""
+"""Command prefix that mimics a locked-down container: no nested user namespaces."""
 
 
 @thorough

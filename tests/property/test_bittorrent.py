@@ -1,4 +1,4 @@
-"""BitTorrent's wire: there and back, cut anywhere, and bent in every way."""
+"""BitTorrent wire format: round trips, arbitrary segmentation and fuzzing."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ SAID = [
 
 
 def bent(data: bytes, rng: random.Random) -> bytes:
-    """Return a message with some bytes changed, and perhaps cut or made longer."""
+    """Return the data with some bytes changed, and possibly truncated or extended."""
     found = bytearray(data)
     for _ in range(rng.randint(1, 3)):
         if found:

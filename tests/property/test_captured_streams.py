@@ -1,4 +1,4 @@
-"""However a stream is cut into segments, all its bytes are accounted for."""
+"""All bytes of a captured TCP stream are accounted for, however it is segmented."""
 
 import random
 import tempfile

@@ -1,4 +1,4 @@
-"""Whatever a capture file holds, it is read as far as it goes, or refused."""
+"""Any capture file is either read up to its damage or rejected."""
 
 import tempfile
 from pathlib import Path
@@ -24,7 +24,7 @@ PACKETS = [
 
 
 def good_files() -> list[bytes]:
-    """Return one file of each kind that there is."""
+    """Return one valid file for each format, byte order and link type."""
     frames = [files.ethernet(one) for one in PACKETS]
     found = [files.pcap(frames, order) for order in "<>"]
     for order in "<>":
@@ -44,7 +44,7 @@ Change = tuple[int, int]
 
 @st.composite
 def damaged(draw: st.DrawFn) -> bytes:
-    """Return a file in which some bytes are changed, cut out or put in."""
+    """Return a file in which some bytes are changed, deleted or inserted."""
     data = bytearray(draw(st.sampled_from(GOOD)))
     for _ in range(draw(st.integers(0, 6))):
         at = draw(st.integers(0, len(data) - 1))

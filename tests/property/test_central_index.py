@@ -1,4 +1,4 @@
-"""The central index: its wire there and back, its catalog against a dictionary."""
+"""Central index: wire format round trips, and the catalog against a dict model."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Each consistency checker agrees with its definition, evaluated by brute force.
 
-Histories are recorded by a real `History` on a clock that mostly stands still, with
-values that are changed after the call. The definitions use their own event numbers.
+A real `History` records the operations, on a clock that rarely advances and with values
+that are mutated after the call. The definitions use separate event numbers.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ def spoil(value):
 
 
 def random_history(rng):
-    """Return the initial value, the operations as they were, and their `History`."""
+    """Return the initial value, the ground-truth operations, and their `History`."""
     shape, now_s = rng.choice(SHAPES), 0.0
     verbs = ["read", "read", "write", *rng.choice([[], ["write"], ["cas"]])]
     keys, is_unique = rng.choice(["a", "a", "ab"]), rng.random() < 0.5
@@ -124,7 +124,7 @@ def linearizability(first, ops):
 
 
 def session(by_reading, same_client):
-    """Return the definition of a guarantee that no read is stale."""
+    """Return the brute-force definition of a no-stale-reads guarantee."""
 
     def definition(first, ops):
         start = Op(0, "write", "", (first,), -1, -1, "ok")

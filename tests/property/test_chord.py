@@ -25,7 +25,7 @@ def contact(node_id):
 
 
 def clockwise(start, end):
-    """Return the places from after `start` up to `end`, one step at a time."""
+    """Return the positions after `start`, up to and including `end`."""
     places = [(start + 1) % 64]
     while places[-1] != end:
         places.append((places[-1] + 1) % 64)
@@ -76,7 +76,7 @@ def test_a_list_is_always_in_order_and_never_names_its_owner(tail, own, head, mo
 
 
 def known_before_and_after(some, node, key):
-    """Return whom a node that knows everybody names on the way to a key."""
+    """Return the nodes before and after a key, as a fully informed node lists them."""
     after = sorted(some - {node}, key=lambda one: RING.gap(node, one)) or [node]
     if RING.within(key, node, after[0]):
         return [], after
@@ -86,10 +86,10 @@ def known_before_and_after(some, node, key):
 
 @given(st.data(), members, ids)
 def test_a_lookup_ends_at_the_first_living_node_after_the_key(data, some, key):
-    """Any peers may be dead or slow; those alive know whom they should know."""
+    """Any peer may be dead or slow; live peers have correct routing state."""
     own = data.draw(st.sampled_from(sorted(some)))
     dead = data.draw(st.sets(st.sampled_from(sorted(some)))) - {own}
-    assume(len(some - dead) > 1)  # with nobody else alive no way is left
+    assume(len(some - dead) > 1)  # a lookup needs another live node
     lookup = Lookup(RING, key, contact(own))
 
     before, after = known_before_and_after(some, node=own, key=key)
@@ -100,7 +100,7 @@ def test_a_lookup_ends_at_the_first_living_node_after_the_key(data, some, key):
         peer = lookup.step(now)
         if peer is None and lookup.done:
             break
-        if peer is None:  # it waits: what was late fails or answers now
+        if peer is None:  # waiting: a slow peer now fails or replies
             peer = late.pop(0)
         elif data.draw(st.booleans()):
             lookup.on_slow(peer)
@@ -185,7 +185,7 @@ def test_forged_messages_leave_a_live_ring_as_it_was(data):
 
 
 def _dressed(message, claim, source, victim):
-    """Make a forged message pass more of the checks than chance would."""
+    """Fix up a forged message's ids so that it passes more validation checks."""
     fields = {}
     if claim != "as is":
         fields["sender_id"] = Chord.choose_id(None, source).to_bytes(20, "big")

@@ -1,4 +1,4 @@
-"""The wire of Gnutella: there and back, cut anywhere, whatever comes is survived."""
+"""Gnutella wire format: round trips, arbitrary segmentation and fuzzing."""
 
 from __future__ import annotations
 

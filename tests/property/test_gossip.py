@@ -1,4 +1,4 @@
-"""Merges do not depend on the order, pages lose nothing, and no bytes break a codec."""
+"""Merges are order-independent, paging is lossless, and codecs survive any bytes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ WRITERS = [b"writer-%d" % number for number in range(3)]
 
 
 def histories(merge, steps):
-    """Return all versions of a history: writers write, and hear of each other."""
+    """Return all versions that writers create while merging each other's state."""
     known = dict.fromkeys(WRITERS, ())
     made = []
     for number, (who, heard_from) in enumerate(steps):

@@ -1,4 +1,4 @@
-"""Bounds of confidence bound, early decisions are the late ones, answers stay plain."""
+"""Properties of confidence intervals, early stopping and plain-value conversion."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Placements under any changes of nodes: what stays where it is, whatever happens."""
+"""Consistent hashing moves as few keys as possible under any membership change."""
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -55,7 +55,7 @@ def test_mixing_keeps_numbers_apart(a, b):
 
 
 class ComingAndGoing(RuleBasedStateMachine):
-    """A ring made step by step against one made at once, and against brute force."""
+    """Compares an incrementally updated ring with a fresh one and with brute force."""
 
     def __init__(self):
         super().__init__()

@@ -1,4 +1,4 @@
-"""No name that a student gives a file or folder moves work to another student."""
+"""No file or folder name can get a submission attributed to another student."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Messages there and back, and whatever else may arrive."""
+"""KRPC messages round-trip, and malformed input is rejected safely."""
 
 import random
 from contextlib import suppress
@@ -137,12 +137,12 @@ def read_or_refused(data: bytes) -> Message | None:
     except RemoteProtocolError:
         return None
     if not isinstance(message, m.Unanswerable):
-        KrpcCodec.encode(message)  # what we could read we could pass on
+        KrpcCodec.encode(message)  # every decoded message can be re-encoded
     return message
 
 
 def is_bad(data: bytes) -> bool:
-    """Tell whether a stranger that waits for nothing may not send this."""
+    """Return whether a node must reject this datagram when it is unsolicited."""
     message = read_or_refused(data)
     return not isinstance(message, ANSWERABLE)
 

@@ -1,4 +1,4 @@
-"""Names are moved apart on a circle: no two too near, none further than it must."""
+"""Labels on a circle are spread to a minimum gap and move no further than needed."""
 
 from itertools import pairwise
 

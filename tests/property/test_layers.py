@@ -1,4 +1,4 @@
-"""Scapy's layers: what the kit encodes they dissect, and what they build it decodes."""
+"""Scapy layers dissect what our codecs encode, and build what they decode."""
 
 from __future__ import annotations
 
@@ -30,16 +30,16 @@ KIT = [(one, message) for one, said in kit.SAMPLES.items() for message in said]
 
 
 def rebuilt(packet: Packet) -> bytes:
-    """Return what a packet builds to when nothing of its first bytes is kept."""
+    """Rebuild a packet from its fields, ignoring its cached raw bytes."""
     clone = packet.copy()
     clone.clear_cache()
     for layer in clone.iterpayloads():
-        layer.fields.pop("Lengths", None)  # a compound counts its parts anew
+        layer.fields.pop("Lengths", None)  # recomputed for a compound
     return bytes(clone)
 
 
 def comes_back(protocol_class: Any, message: Any) -> bool:
-    """Whether a message is the same after a layer has taken it apart."""
+    """Return whether a message is unchanged after dissecting and rebuilding it."""
     codec, layer = protocol_class.codec, layers_of(protocol_class).datagram
     data = codec.encode(message)
     packet = layer(data)

@@ -17,7 +17,7 @@ from tests.membership import OneStreamNode, StreamRecorder, address
 from tests.recorder import Recorder
 
 PLACES = 8
-addresses = st.integers(0, PLACES).map(address)  # ours among them
+addresses = st.integers(0, PLACES).map(address)  # includes the node's address
 offers = st.lists(addresses, max_size=9).map(tuple)
 topics = st.sampled_from(["t", "t", "t", "", "u", "v", "w"])
 numbers = st.integers(0, 20).map(lambda one: one.to_bytes(16, "big"))
@@ -61,7 +61,7 @@ SWAPS = [
 
 
 def steps(messages):
-    """What happens to a node: a peer speaks, or goes; a dial ends; time passes."""
+    """Return a strategy for scripts of messages, disconnects, dials and delays."""
     place = st.integers(1, PLACES)
     return st.lists(
         st.one_of(
@@ -75,7 +75,7 @@ def steps(messages):
 
 
 class Beset(OneStreamNode):
-    """A node that a script happens to."""
+    """A node driven by a script of events."""
 
     def __init__(self, kind, **options):
         super().__init__(kind, lambda **named: StreamRecorder(**named), **options)
@@ -85,7 +85,7 @@ class Beset(OneStreamNode):
     def happen(self, what, *arguments):
         with contextlib.suppress(RemoteProtocolError):
             getattr(self, f"_{what}")(*arguments)
-        for stream in self.ctx.closed:  # the driver tells of what the node closed
+        for stream in self.ctx.closed:  # as a driver does, report closed streams
             self.open = {n: s for n, s in self.open.items() if s != stream}
             self.node.on_closed(stream)
         self.ctx.closed.clear()
@@ -119,7 +119,7 @@ def require_views(node):
     assert not views.active.keys() & views.passive.keys()
     assert address(0) not in [*views.active, *views.passive]
     assert all(peer in node.links for peer in views.active)
-    assert len(node.links) <= 6 + 16  # those that came, and those that we called
+    assert len(node.links) <= 6 + 16  # inbound plus outbound links
 
 
 @settings(deadline=None, max_examples=150)

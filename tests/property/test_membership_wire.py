@@ -1,4 +1,4 @@
-"""Messages of memberships and broadcasts: there and back, pinned, and never a crash."""
+"""Membership and broadcast messages: round trips, golden encodings and fuzzing."""
 
 import msgspec
 import pytest
@@ -115,7 +115,7 @@ GOLDEN = {
     ),
     "Cyclon.Sampled": "82a474797065a753616d706c6564a3746964c40474696421",
 }
-"""What nodes of another version say: a name or a field that changes breaks the wire."""
+"""Pinned encodings: renaming a message or a field breaks wire compatibility."""
 
 
 def each():

@@ -1,4 +1,4 @@
-"""Tables of query routing: patches lead from any table to any other, sizes mix."""
+"""Query routing tables: patches convert any table to any other; sizes can differ."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Any k fragments restore the data, and the listing agrees with ISA-L to the byte."""
+"""Any k fragments restore the data, and our encoder matches ISA-L byte for byte."""
 
 import random
 from itertools import combinations

@@ -1,6 +1,6 @@
-"""CRDTs and siblings end where their definitions say, whatever the schedule.
+"""CRDTs and siblings converge to their specified values under any schedule.
 
-The oracles keep whole causal histories: which operations each one knew of.
+The oracles keep full causal histories: the operations that each operation observed.
 """
 
 import random
@@ -30,7 +30,7 @@ def change(replica, writer, rng):
 
 
 def allowed(kind, log):
-    """Return the values that may stand after operations, each with those it knew."""
+    """Return the valid final values for a log of operations and their causal pasts."""
     if kind is PNCounter:
         return [sum(by for by, _, _ in log)]
     if kind is LWWRegister:
