@@ -1,4 +1,4 @@
-"""Sizes: `make test` shows a claim at the smallest size, `make thorough` at others."""
+"""Test sizes: `make test` runs the smallest, and `make thorough` the others."""
 
 from typing import Any
 
@@ -8,5 +8,5 @@ thorough = pytest.mark.thorough
 
 
 def large(*values: Any) -> Any:
-    """Return parameters that only the thorough run tries."""
+    """Return test parameters that only `make thorough` runs."""
     return pytest.param(*values, marks=thorough)

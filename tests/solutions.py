@@ -38,7 +38,7 @@ def runs(lines, length):
 
 @functools.cache
 def secrets():
-    """Map each telltale run of lines to the file that it comes from."""
+    """Map each distinctive sequence of secret lines to a description of its source."""
     found = {}
     for path in SOURCE.glob("lab*/lab*.ipynb"):
         if path.stem == WORKED_EXAMPLE:
@@ -58,7 +58,7 @@ def secrets():
 
 
 def leaks(files):
-    """Return a line for each secret in ``(name, bytes)`` pairs."""
+    """Return a message for each secret found in the ``(name, bytes)`` pairs."""
     found = []
     for name, data in files:
         lines = lines_of(name, data)

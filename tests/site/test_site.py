@@ -1,4 +1,4 @@
-"""The built site, in Chromium, with no other host in reach. Run by `make docs`."""
+"""Tests of the built site in Chromium, with external hosts blocked (`make docs`)."""
 
 import functools
 import html

@@ -1,4 +1,4 @@
-"""Simulated sockets against the kernel's, and under faults."""
+"""Simulated sockets, compared with the kernel's and tested under faults."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What an attacker may say in a second."""
+"""The rate limit on an attacker's messages."""
 
 import pytest
 
@@ -30,7 +30,7 @@ def test_in_the_long_run_no_more_goes_than_the_budget_has(driver):
         driver.advance(0.05)
         ctx.send(TO, "x")
 
-    assert ctx.spent == len(driver.sent) == 59  # one second saved, and 4.95 earned
+    assert ctx.spent == len(driver.sent) == 59  # a burst of 1 s, plus 4.95 s of refill
 
 
 def test_what_is_not_spent_is_not_saved_up(driver):

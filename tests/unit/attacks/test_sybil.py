@@ -1,4 +1,4 @@
-"""Sybils: where their ids are, and what grinding gets under BEP 42."""
+"""Sybil and eclipse nodes: id placement, and id grinding under BEP 42."""
 
 import random
 from ipaddress import IPv4Address
@@ -24,7 +24,7 @@ def fellows(count):
 
 
 class OneEclipse:
-    """An Eclipse, and whoever asks it."""
+    """An Eclipse node, with a helper that sends it queries."""
 
     def __init__(self, **settings):
         self.ctx = Recorder(KEY ^ 99, codec=CODEC)
@@ -64,8 +64,8 @@ def test_under_bep_42_the_id_is_the_nearest_of_the_eight_that_fit():
     assert all(chosen ^ KEY < other ^ KEY for other in others)
 
 
-# The eight places are one in every eighth of the space, so the nearest is uniform in
-# the key's own: a sixteenth of the space away on average, +-3 % over 5,000 addresses.
+# An address allows one id in each eighth of the space, so the nearest is uniform in the
+# key's eighth: 1/16 of the space away on average, +-3 % over 5,000 addresses.
 def test_grinding_one_address_gets_three_bits_of_the_key_and_no_more():
     rng = random.Random(7)
     hosts = [str(IPv4Address(rng.getrandbits(32))) for _ in range(5000)]

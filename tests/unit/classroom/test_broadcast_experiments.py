@@ -1,4 +1,4 @@
-"""Broadcast experiments return what they say, for parameters of the reader's choice."""
+"""Broadcast experiments give the documented results for custom parameters."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The workload of the last lecture counts what the protocols are known to send."""
+"""The last lecture's workload measures the known message costs of each design."""
 
 import pytest
 

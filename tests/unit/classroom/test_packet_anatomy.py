@@ -1,4 +1,4 @@
-"""A packet's anatomy has every byte of it once, and Wireshark's view is at hand."""
+"""A packet breakdown covers each byte once; Wireshark's dissection is available."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def test_what_is_no_bencode_is_a_sentence_that_says_where(data: bytes) -> None:
 def test_every_byte_of_every_packet_is_there_once_and_in_its_place(name: str) -> None:
     packets = Packets.sample(name)
 
-    # Scapy takes the end of a long packet that ICMP quotes for an extension of ICMP.
+    # Scapy mistakes the end of a long packet quoted by ICMP for an ICMP extension.
     some = [i for i in range(len(packets)) if "ICMP" not in packets[i].summary()]
     for index in some[::5]:
         table = anatomy(packets[index])
@@ -115,7 +115,7 @@ def test_what_is_stored_is_what_tshark_says_of_these_very_packets() -> None:
     for name, views in json.loads(STORED.read_text()).items():
         for index, text in views.items():
             said = view_by_tshark(samples.path_of(name), int(index))
-            # Another version may call a field otherwise; values it must repeat.
+            # Field names may differ between tshark versions, but the values must match.
             ids = [one.split()[-1] for one in text.splitlines() if "ID: " in one]
             assert ids
             assert all(one in said for one in ids)

@@ -1,4 +1,4 @@
-"""A gate says in words how far measured may lie from published, and can be missed."""
+"""Tolerances between measured and published values, and the benchmark tables."""
 
 import pytest
 

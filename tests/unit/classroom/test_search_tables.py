@@ -1,4 +1,4 @@
-"""The tables of search: what stands in them, and when it is judged."""
+"""The search benchmark tables: their rows, and which rows have a reference value."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_strategies_are_held_to_their_closed_forms_on_a_regular_graph() -> None:
         )
         return [(row.published, row.ok is None) for row in rows]
 
-    # With equal popularity all three are the same: 4 files, one copy a node.
+    # With equal popularity all three strategies agree: 4 files, one copy per node.
     assert [law for law, _ in laws(None)] == pytest.approx([4.0] * 3)
     assert {unjudged for _, unjudged in laws(None)} == {False}
     assert {unjudged for _, unjudged in laws("power-law")} == {True}
@@ -69,8 +69,8 @@ def test_the_published_table_is_that_of_the_graph() -> None:
         mine = [row for row in rows if row["ttl"] == ttl]
         mean = sum(row["reached"] for row in mine) / len(mine)
         sent = sum(row["messages"] for row in mine) / len(mine)
-        # A mean of 60 askers is within 4 points of the truth, and the published one
-        # was of fewer.
+        # The mean over 60 sources is within 4 points of the true value; the published
+        # mean used fewer sources.
         assert 100 * mean == pytest.approx(reached, abs=3 + 2 * 4)
         assert sent == pytest.approx(messages, rel=0.25)
 

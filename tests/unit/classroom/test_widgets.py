@@ -1,4 +1,4 @@
-"""Predict and Explore, driven through their ipywidgets; tests/browser has a browser."""
+"""Predict and Explore, driven through ipywidgets; see tests/browser for UI tests."""
 
 import re
 import threading

@@ -10,7 +10,7 @@ COMMAND = [sys.executable, "-m", "p2pkit.cli"]
 
 
 class NodeProcess:
-    """`p2pkit node` as a child; its lines are read as they come."""
+    """A `p2pkit node` child process whose output is read line by line."""
 
     def __init__(self, *options, protocol="kademlia"):
         self.child = subprocess.Popen(
@@ -36,7 +36,7 @@ class NodeProcess:
         return event
 
     def end(self, number=signal.SIGTERM):
-        """Send a signal; return exit status and what stderr said."""
+        """Send a signal; return the exit status and stderr."""
         self.child.send_signal(number)
         threading.Thread(target=self.child.stdout.read, daemon=True).start()
         status = self.child.wait(10)
@@ -63,7 +63,7 @@ def start_node():
 
 @pytest.fixture
 def p2pkit():
-    """Run the command to its end; return what it left."""
+    """Return a function that runs the command and returns the completed process."""
 
     def run(*args, timeout_s=15):
         return subprocess.run(

@@ -57,7 +57,7 @@ def test_rows_as_lines_of_json_are_the_same_for_the_same_seed(p2pkit):
 
 
 def test_a_value_outside_its_gate_ends_with_status_1(p2pkit):
-    # On so few sites push takes fewer rounds than the limit law has it.
+    # With so few sites, push takes fewer rounds than the asymptotic formula predicts.
     asked = ["--variant", "rounds", "--sites", "2", "--runs", "3"]
 
     done = p2pkit("bench", "gossip", *asked)

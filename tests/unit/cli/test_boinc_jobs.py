@@ -1,4 +1,4 @@
-"""A file of jobs, as people save it, becomes a program that plain Python runs."""
+"""A jobs file in any common encoding becomes a standalone Python program."""
 
 import subprocess
 import sys

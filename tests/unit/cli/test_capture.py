@@ -1,4 +1,4 @@
-"""`p2pkit capture`: one line says who captured, one what is where."""
+"""`p2pkit capture`: capturing a new cluster or a running node, and its errors."""
 
 import json
 import signal

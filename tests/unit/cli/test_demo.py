@@ -9,11 +9,11 @@ from p2pkit.protocols import PROTOCOLS
 from tests.sizes import large
 
 SOME = ("kademlia", "gnutella", "rumor", "swim")
-"""One a carrier, and one whose verb needs another's answer."""
+"""One protocol per transport, and one whose call needs another call's result."""
 
 
 def typed(line):
-    """Do what a printed ``p2pkit call`` line says, in this process."""
+    """Run a printed ``p2pkit call`` command in this process."""
     program, call, protocol, *words = shlex.split(line)
     assert (program, call) == ("p2pkit", "call")
     options = {"--bootstrap": [], "--stay": ["0"]}

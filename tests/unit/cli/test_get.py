@@ -1,4 +1,4 @@
-"""`p2pkit node bittorrent --share`, and `p2pkit get`, as people type them."""
+"""End-to-end tests of `p2pkit node bittorrent --share` and `p2pkit get`."""
 
 from __future__ import annotations
 
@@ -120,7 +120,7 @@ def test_a_web_server_that_a_torrent_names_is_enough(
     for one in there:
         same = shared.parent / one.relative_to(tmp_path / "in")
         assert one.read_bytes() == same.read_bytes()
-    assert len(asked) < 10  # a server sends what follows without being asked again
+    assert len(asked) < 10  # one response covers consecutive pieces
 
 
 def test_who_is_killed_goes_on_without_fetching_again(

@@ -1,4 +1,4 @@
-"""`p2pkit get` with trackers and web seeds that are sloppy, refuse, or are wrong."""
+"""`p2pkit get` with nonconforming, refusing or corrupt trackers and web seeds."""
 
 import gzip
 import threading
@@ -17,7 +17,7 @@ REFUSAL = b"d14:failure reason20:unregistered torrente"
 
 @pytest.fixture
 def server():
-    """A web server: `replies` has status and body by path, `asked` the requests."""
+    """A web server: `replies` maps paths to status and body; `asked` logs requests."""
 
     announced = threading.Event()
 

@@ -1,4 +1,4 @@
-"""`p2pkit grade` refuses in a sentence, tells of each file, and can be interrupted."""
+"""`p2pkit grade`: error messages, per-file reports, and interruption."""
 
 from __future__ import annotations
 
@@ -178,7 +178,7 @@ def test_an_interrupted_batch_says_how_far_it_came(tmp_path: Path) -> None:
     assert child.stderr is not None
 
     first = child.stderr.readline()
-    os.killpg(child.pid, signal.SIGINT)  # as Ctrl-C does: all of its group
+    os.killpg(child.pid, signal.SIGINT)  # like Ctrl-C, signal the whole group
     _, said = child.communicate()
 
     assert child.returncode == 130

@@ -1,4 +1,4 @@
-"""`p2pkit lab` opens the student's copy of the course, and loses no edit."""
+"""`p2pkit lab` opens the student's copy of the course and preserves edits."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""`p2pkit labs` lists, releases and verifies, and refuses in one sentence."""
+"""`p2pkit labs` lists, releases and verifies labs, and prints one-line errors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An answer in a cell of its own counts, where the lab's own place was left open."""
+"""An answer in an added cell counts if the exercise cell was left unanswered."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ WRITTEN = "class Push(Station):\n    fanout = {}"
 
 
 def handed_in(in_its_place: str = "", elsewhere: str = "") -> Any:
-    """Return a notebook with Push in the lab's cell, or in one behind it."""
+    """Return a notebook with Push in the exercise cell, or in a cell after it."""
     notebook = deepcopy(GIVEN)
     place, cell = next(
         (n, one) for n, one in enumerate(notebook.cells) if name_of(one) == "push"
@@ -34,7 +34,7 @@ def name_of(cell: Any) -> str:
 
 
 def code_of(notebook: Any) -> tuple[str, str]:
-    """Return the code that counts, and the notes."""
+    """Return the code that is graded, and the grader's notes."""
     left = restored(notebook, GIVEN, SLUG)
     return "\n".join(one.source for one in left.code.cells), "\n".join(left.notes)
 

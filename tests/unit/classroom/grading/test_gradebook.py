@@ -1,4 +1,4 @@
-"""Due dates, overrides and earlier runs lead to the final grade, or to a message."""
+"""Final grades from due dates, overrides and earlier runs; invalid input raises."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ def test_an_uncertain_override_is_refused(tmp_path: Path, rows, message) -> None
 
 
 def graded(out: Path, *works: tuple[str, str, int, float]) -> dict[str, float]:
-    """Run the output folder on a student, a label, a day and points each."""
+    """Record ``(student, label, day, points)`` submissions; return the final grades."""
     folder = GradesFolder(Settings(out=out), None, {}, {})
     points = {student: earned for student, _, _, earned in works}
     found = [

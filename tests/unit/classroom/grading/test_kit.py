@@ -1,4 +1,4 @@
-"""What was graded by other code is not taken for graded."""
+"""Cached grades are invalidated when the grading code changes."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ LABS = "classroom/labs"
 
 @pytest.fixture
 def copy(tmp_path: Path) -> Path:
-    """The package once more, to be changed."""
+    """A copy of the package that the test can modify."""
     shutil.copytree(grader.ROOT, tmp_path / "p2pkit", ignore=_not_code)
     return tmp_path / "p2pkit"
 

@@ -1,4 +1,4 @@
-"""A check warns in the notebook where the grader would run something else."""
+"""A check warns in the notebook if the grader would run different code."""
 
 from __future__ import annotations
 

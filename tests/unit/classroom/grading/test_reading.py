@@ -1,4 +1,4 @@
-"""What is handed in is a file, or one plain sentence says what it is instead."""
+"""A submission must be a regular file; otherwise the error says what it is."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def bind(path: Path) -> None:
 
 def device(path: Path) -> None:
     try:
-        os.mknod(path, 0o600 | 0o020000, os.makedev(1, 5))  # zeros without an end
+        os.mknod(path, 0o600 | 0o020000, os.makedev(1, 5))  # like /dev/zero
     except PermissionError as error:
         pytest.skip(f"needs the right to make devices: {error}")
 
@@ -59,7 +59,7 @@ KINDS = pytest.mark.parametrize(
 
 @pytest.fixture
 def ada(tmp_path: Path) -> Path:
-    """Where ada hands in; bob has done so."""
+    """Ada's empty submission folder; Bob's already holds a notebook."""
     for student in ("ada", "bob"):
         (tmp_path / student).mkdir()
     (tmp_path / "bob" / NAME).write_bytes(b"{}")

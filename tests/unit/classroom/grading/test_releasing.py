@@ -1,4 +1,4 @@
-"""A class is released as each of its students is, quickly, and without solutions."""
+"""A release to a class matches individual releases, is fast, and has no solutions."""
 
 from __future__ import annotations
 

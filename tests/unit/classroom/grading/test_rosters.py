@@ -1,4 +1,4 @@
-"""A class is read as platforms and spreadsheets save it, or a sentence asks."""
+"""Rosters are read as platforms and spreadsheets export them; ambiguity raises."""
 
 from __future__ import annotations
 

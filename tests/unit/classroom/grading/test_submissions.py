@@ -1,4 +1,4 @@
-"""Identity comes from what the platform or the teacher wrote, matched exactly."""
+"""Submissions are attributed by exact match on the platform's or teacher's labels."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def register(folder: Path, text: str, column: str = "", names: str = "") -> Regi
 
 
 def whose(place: Path, known: Register | None = None) -> dict[str, str]:
-    """Return the student of each file that counts."""
+    """Map the name of each accepted file to its student."""
     works, _ = found([place], SLUGS, known, place.parent / "unpacked")
     return {one.path.name: one.student for one in works}
 

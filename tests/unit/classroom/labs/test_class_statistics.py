@@ -1,4 +1,4 @@
-"""A class becomes tables; alike submissions are named, and only these."""
+"""Tables of class results, and detection of similar submissions."""
 
 from __future__ import annotations
 

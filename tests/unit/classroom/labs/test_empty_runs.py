@@ -1,4 +1,4 @@
-"""Before anything is written, a notebook's pictures are empty, and no error."""
+"""In an unanswered lab, pictures are empty and raise no error."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Cells become stubs, pieces and wrong answers; what is unsound is refused."""
+"""Converting cells to stubs, code pieces and wrong answers; invalid input raises."""
 
 from __future__ import annotations
 

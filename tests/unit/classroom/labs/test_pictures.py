@@ -1,4 +1,4 @@
-"""What a picture of a verdict draws, its legend names in the same shape and shade."""
+"""The legend of a verdict's picture uses the same shapes and colors as its nodes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a notebook shows of a verdict."""
+"""How a verdict is displayed in a notebook."""
 
 from __future__ import annotations
 

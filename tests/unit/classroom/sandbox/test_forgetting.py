@@ -1,4 +1,4 @@
-"""Where nodes live, nothing of a lab is left but what students are given."""
+"""A process that hosts student nodes keeps only the lab code given to students."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Processes hold nodes of several runs, and never two of one run."""
+"""A process is reused across runs, but never hosts two nodes of the same run."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ HERE, THERE = ("127.1.0.1", 7000), ("127.1.0.2", 7000)
 
 
 class FakeRemote:
-    """A process that is none."""
+    """A fake sandbox process."""
 
     dead, waited_s, limits = "", 0.0, Limits(cpu_s=4)
 
     def close(self) -> None:
-        """Note it."""
+        """Record that the process was closed."""
         self.dead = "closed"
 
 
 class Made:
-    """The hosts, and the processes that they made."""
+    """A `Hosts` pool, and the fake processes that it created."""
 
     def __init__(self) -> None:
         self.remotes: list[FakeRemote] = []
@@ -125,7 +125,7 @@ class Node(Station):
 
 
 def counts(sandbox: Sandbox, **fates: tuple[Fate, ...]) -> tuple[Run, list[int]]:
-    """What each node finds in its process after a run of five."""
+    """Run five nodes; return the run and each process's count of started nodes."""
     scenario = Scenario(nodes=5, seed=3, config=Config(), lasts_s=2.0, **fates)  # type: ignore[arg-type]
     run = play_whole(SandboxSubject(sandbox).protocol("Node", SPEC), scenario)
     return run, [run.ask(number, "count") for number in range(5)]

@@ -1,4 +1,4 @@
-"""Where a system refuses a wall, grading goes on without end, or says so beforehand."""
+"""On restricted systems, the sandbox either works or fails early with advice."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Nodes in the sandbox are what they are in a notebook, but each alone."""
+"""Sandboxed nodes behave as in a notebook, but are isolated from each other."""
 
 from __future__ import annotations
 
@@ -203,7 +203,7 @@ def test_endless_timers_and_endless_loops_end_the_check() -> None:
         run = play(kind, SCENARIO)
 
         assert "processor time" in str(run.failure)
-        assert sandbox.account.calls < 20  # the first loop closed the account
+        assert sandbox.account.calls < 20  # the first loop used up the CPU budget
 
 
 def test_a_verb_that_lies_about_equality_is_read_as_plain_data() -> None:

@@ -1,4 +1,4 @@
-"""What comes out of a sandbox is plain data, or nothing."""
+"""Only plain data can leave the sandbox."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Student code can compute and talk, and nothing else."""
+"""Student code can only compute and communicate with the grader."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ needs_x86 = pytest.mark.skipif(
 
 def numbers_let_through() -> set[int]:
     guarded = {guard.numbers[0] for guard in walls.GUARDED.values()}
-    # The kernel itself answers two that no filter hears of: probes of its tracer.
+    # 335 and 336 are the kernel's tracing probes, which bypass seccomp filters.
     return {335, 336} | guarded | {numbers[0] for numbers in walls.ALLOWED.values()}
 
 
@@ -184,7 +184,7 @@ def test_nothing_is_left_behind() -> None:
         zygote = sandbox._process
         assert zygote is not None
         tree = psutil.Process(zygote.pid).children(recursive=True)
-        assert len(tree) == 4  # and the zygote that knows the checks
+        assert len(tree) == 4  # includes the zygote that loaded the checks
 
     assert zygote.poll() is not None
     gone, alive = psutil.wait_procs(tree, timeout=5)
@@ -222,7 +222,7 @@ def test_no_call_is_open_that_is_not_on_the_list() -> None:
         subject = SandboxSubject(sandbox)
 
         assert subject.call("left_open") == []
-        # A lock between processes, and the clock of the process above.
+        # A futex shared between processes, and another process's CPU clock.
         assert [subject.call("ring", one) for one in (1 | 128, 1)] == [0, 1]
         assert [subject.call("clock", one) for one in (1, -(7 << 3) | 2)] == [0, 1]
         with pytest.raises(StudentError, match="SIGSYS"):
