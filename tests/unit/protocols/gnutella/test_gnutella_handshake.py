@@ -1,4 +1,4 @@
-"""Handshakes: those of the specification, those that fail, those that never end."""
+"""Gnutella handshakes: valid, failing and stalled."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ def test_what_is_out_of_turn_ends_the_stream(stage: Stage, line: Line) -> None:
         servent.greet(where, OFFER)
     if stage is Stage.OPEN:
         servent.greet(where, OK)
-        return  # the framing expects messages; a text does not get here
+        return  # the framing now expects binary messages, so text cannot arrive
 
     servent.greet(where, text)
 
@@ -194,7 +194,7 @@ def test_of_two_streams_that_cross_the_one_of_the_first_stays(host, stays) -> No
     peer, its = (host, 6346), (host, 50_000)
     servent = OneServent(grow=False)
     joining = servent.node.bootstrap([peer])
-    servent.ctx.advance(0.3)  # now we dial in any case
+    servent.ctx.advance(0.3)  # the wait is over: we dial regardless
     assert servent.ctx.dialed == [peer]
     servent.open(its)
 

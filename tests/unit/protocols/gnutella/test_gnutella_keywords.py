@@ -1,4 +1,4 @@
-"""Keywords and their QRP slots are those of other servents."""
+"""Keyword splitting and QRP slots match those of other servents."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What peers say for long leaves no more behind than what they said at first."""
+"""A servent's memory use stays bounded under sustained traffic."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ LINKS = 3
 
 
 def anything(rng: random.Random, courses: Any) -> m.Descriptor:
-    """Return a message that leaves something behind, or would like to."""
+    """Return a random message of a kind that may create state in the receiver."""
     guid, servent = rng.randbytes(16), rng.randbytes(16)
     header = {"guid": guid, "ttl": rng.randint(0, 20), "hops": rng.randint(0, 9)}
     address = (f"127.{rng.randrange(256)}.{rng.randrange(256)}.1", rng.randrange(65536))
@@ -40,7 +40,7 @@ def anything(rng: random.Random, courses: Any) -> m.Descriptor:
 
 
 def said_and_hit(one: OneServent, rng: random.Random, count: int) -> None:
-    """Say `count` things, and answer half of the questions that were passed on."""
+    """Deliver `count` random messages, and answer half of the queries with a hit."""
     for _ in range(count):
         where = stream(rng.randint(1, LINKS))
         message = anything(rng, one.node.courses)
@@ -64,7 +64,7 @@ def test_memory_is_flat_whatever_peers_say() -> None:
     one = OneServent(max_routes=256, max_offenses=1_000_000, one_hop=True)
     for number in range(1, LINKS + 1):
         one.link(number, user_agent="p2pkit")
-    said_and_hit(one, rng, MESSAGES)  # all that is bounded is full now
+    said_and_hit(one, rng, MESSAGES)  # fills every bounded table
     tracemalloc.start()
     try:
         said_and_hit(one, rng, 200)
@@ -77,5 +77,5 @@ def test_memory_is_flat_whatever_peers_say() -> None:
         tracemalloc.stop()
     assert len(one.links) == LINKS
     assert len(one.node.router.came_by) == 256
-    # What is replaced by new entries counts as grown, once: about 150 bytes each.
+    # Entries that replace untraced ones count once as growth: about 150 bytes each.
     assert after - before < 200_000, f"seed {SEED}: {after - before} bytes more"

@@ -1,4 +1,4 @@
-"""Query routing: published vectors, bytes, and what a peer may not do to a table."""
+"""Query routing (QRP): published vectors, encoding, and invalid table updates."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Questions and hits at one servent: whom they go to, and what is refused."""
+"""Routing and validation of queries and hits at one servent."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def servent() -> OneServent:
     one = OneServent(max_routes=16)
     for number in (1, 2, 3):
         one.link(number)
-    one.ctx.advance(1)  # what neighbors tell each other at once
+    one.ctx.advance(1)  # flush the initial vendor messages
     return one
 
 
@@ -86,13 +86,13 @@ def test_a_file_is_found_by_its_content_too(servent: OneServent) -> None:
     ("ttl", "hops", "onward", "reason"),
     [
         (7, 0, (6, 1), None),
-        (15, 0, (6, 1), None),  # more than is allowed, and cut to it
+        (15, 0, (6, 1), None),  # above the limit, so clamped
         (7, 5, (1, 6), None),
         (16, 0, None, "forged ttl"),
         (255, 3, None, "forged ttl"),
         (1, 7, None, "too far from home"),
         (7, 255, None, "too far from home"),
-        (0, 0, None, None),  # has come, and goes no further
+        (0, 0, None, None),  # accepted but not forwarded
     ],
 )
 def test_ttl_and_hops_stay_within_seven(servent, ttl, hops, onward, reason) -> None:
@@ -200,7 +200,7 @@ def test_pings_are_answered_for_us_and_those_linked_and_go_no_further() -> None:
     servent = OneServent()
     for number in (1, 2, 3):
         servent.link(number, listen_ip=f"127.9.1.{number}:6346")
-    servent.link(4)  # nobody knows where it listens
+    servent.link(4)  # its listening address is unknown
     servent.hear(stream(1), m.Ping(guid=guid(1), ttl=1))
     servent.hear(stream(1), m.Ping(guid=guid(2), ttl=7))
 

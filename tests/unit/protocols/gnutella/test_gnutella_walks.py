@@ -1,4 +1,4 @@
-"""Walkers at one servent: where they go, when they ask at home, and how they end."""
+"""Random walkers at one servent: forwarding, checks with the origin, termination."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ def servent() -> OneServent:
     one = OneServent(max_routes=16)
     for number in (1, 2, 3):
         one.link(number)
-    one.ctx.advance(1)  # what neighbors tell each other at once
+    one.ctx.advance(1)  # flush the initial vendor messages
     return one
 
 
 class Walk:
-    """A walker that comes to a servent."""
+    """A walker that arrives at a servent."""
 
     def __init__(self, servent: OneServent, steps: int, **fields: object) -> None:
         known = {"home": HOME, "number": 3, "most": 100, "check_every": 4, "bias": 0.0}
@@ -45,7 +45,7 @@ class Walk:
         self.servent.guard(self.servent.node.receive, sender, message)
 
     def went(self) -> list[int]:
-        """Return the steps of the walkers that were sent on, and see where."""
+        """Return the forwarded walkers' step counts, checking that none went back."""
         went = []
         for to, message in self.servent.ctx.said:
             assert to != stream(1), "straight back"

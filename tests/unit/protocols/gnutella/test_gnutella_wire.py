@@ -1,4 +1,4 @@
-"""The bytes of every message, against layouts written out by hand."""
+"""The encoding of every message, checked against hand-written byte layouts."""
 
 from __future__ import annotations
 
@@ -188,7 +188,7 @@ def test_a_body_too_long_is_refused_before_it_comes() -> None:
 
 
 def test_ggep_is_read_from_a_block_written_by_hand() -> None:
-    # C3, then flags (last) and "VC", length 5, and what this is: P2PK 1.0.
+    # Magic C3, flags (last extension), id "VC", length 5, vendor code P2PK 1.0.
     block = bytes.fromhex("c3 82 5643 45 5032504b 10")
 
     assert read_ggep(block + b"rest") == ({"VC": b"P2PK\x10"}, b"rest")

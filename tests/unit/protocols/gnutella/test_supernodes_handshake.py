@@ -1,4 +1,4 @@
-"""What an ultrapeer says of itself to servents that nobody here wrote, and keeps to."""
+"""An ultrapeer's handshake headers satisfy third-party servents and are truthful."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from tests.one_servent import OneServent, guid, stream
 
 OFFER, OK = "GNUTELLA CONNECT/0.6", "GNUTELLA/0.6 200 OK"
 FEW_LINKS = 16
-"""A leaf of gtk-gnutella 1.2 leaves an ultrapeer that claims fewer."""
+"""A gtk-gnutella 1.2 leaf disconnects from an ultrapeer that advertises fewer."""
 
 URN = b"urn:sha1:" + b"A" * 32
 
 
 class OneUltrapeer(OneServent):
-    """An ultrapeer, unless told otherwise, with the test as everybody it meets."""
+    """A supernode (by default an ultrapeer), with the test acting as all its peers."""
 
     def __init__(self, **settings: Any) -> None:
         super().__init__()
@@ -27,7 +27,7 @@ class OneUltrapeer(OneServent):
         self.node = Supernodes(self.ctx, config)
 
     def answer(self, number: int, **headers: str) -> Any:
-        """Return the answer to an offer on a stream of its own."""
+        """Open a new stream, send a handshake and return the reply."""
         self.open(stream(number))
         self.greet(stream(number), OFFER, **headers)
         return self.taken(stream(number))[0]
@@ -96,7 +96,7 @@ def test_only_ports_where_somebody_listens_are_named() -> None:
 
 
 def asked(servent: OneUltrapeer, ultrapeers: list[Any]) -> list[m.Query]:
-    """Take the questions that ultrapeers were asked."""
+    """Take the queries that were sent to the given ultrapeers."""
     return [one for where in ultrapeers for one in servent.taken(where, m.Query)]
 
 
@@ -109,7 +109,7 @@ def test_the_question_of_a_leaf_that_knows_no_courses_is_guided() -> None:
 
     probes = asked(servent, ultrapeers)
     assert [one.ttl for one in probes] == [1, 1]
-    assert {one.ext for one in probes} == {URN}  # what others say is kept
+    assert {one.ext for one in probes} == {URN}  # third-party extensions are kept
     servent.ctx.advance(0.6)
     assert len(asked(servent, ultrapeers)) == 1
     results = tuple(m.Result(i, 3, "small") for i in range(50))

@@ -1,4 +1,4 @@
-"""One gossiping node with the test as all of its peers; all of it over the wire."""
+"""One gossip node, with the test as all its peers; messages go through the codec."""
 
 import pytest
 
@@ -8,7 +8,7 @@ PEERS = [(f"127.9.0.{i}", 7000) for i in range(1, 9)]
 
 
 class OneSite:
-    """A node, its recorder, and what peers may say to it; rounds take a second."""
+    """A node under test and its recorder, with one-second rounds."""
 
     def __init__(self, recorders, protocol, view=PEERS, **settings):
         self.ctx = recorders(codec=protocol.codec)
@@ -19,24 +19,24 @@ class OneSite:
         self.ctx.events.clear()
 
     def hear(self, sender, message):
-        """Receive a message as it comes off the wire."""
+        """Deliver a message to the node after encoding and decoding it."""
         codec = self.node.codec
         self.node.receive(sender, codec.decode(codec.encode(message)))
 
     def refuses(self, sender, message):
-        """Return the reason why a message was refused."""
+        """Deliver a message, expect its rejection, and return the reason."""
         with pytest.raises(RemoteProtocolError) as error:
             self.hear(sender, message)
         return error.value.reason
 
     def round(self):
-        """Let the next round begin."""
+        """Advance the clock to the next round."""
         self.ctx.advance(1.0)
 
 
 @pytest.fixture
 def site(recorders):
-    """Return a maker of sites."""
+    """Return a factory of `OneSite` objects."""
 
     def make(protocol, **named):
         return OneSite(recorders, protocol, **named)

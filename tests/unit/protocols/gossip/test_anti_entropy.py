@@ -1,4 +1,4 @@
-"""Anti-entropy: two copies are compared in pages, and differences made up."""
+"""Anti-entropy: two replicas compare paged digests and reconcile differences."""
 
 import pytest
 
@@ -20,7 +20,7 @@ WRITER = b"writer01"
 
 
 def exchange(caller, called):
-    """Let one node call the other, and both say all they have to say."""
+    """Run one exchange, delivering messages until neither node has more to send."""
     caller.node.view, called.node.view = (A,), ()
     caller.round()
     called.round()

@@ -1,4 +1,4 @@
-"""Averaging: the sum of all values stays, whatever a peer or the network does."""
+"""Gossip averaging conserves the sum of all values despite peer or network faults."""
 
 import pytest
 
@@ -31,9 +31,9 @@ def test_an_exchange_that_overlaps_another_leaves_the_sum_as_it_was(site):
     one.round()
     peer, offer = one.ctx.take(Offer)
 
-    one.hear(B, Offer(99, 0.0))  # in between: B goes to 4, and so do we
+    one.hear(B, Offer(99, 0.0))  # overlapping exchange: both move to 4
     settled = one.ctx.take(Settle)[1]
-    one.hear(peer, Settle(offer.number, 3.0))  # whom we offered 8 took 3
+    one.hear(peer, Settle(offer.number, 3.0))  # offered 8, the peer took 3
 
     assert settled == Settle(99, -4.0)
     assert one.node.estimate() == 8.0 - 4.0 - 3.0
@@ -147,7 +147,7 @@ def test_all_meet_about_as_often():
     for number in range(8000):
         count[partner(0, 10, number) - 1] += 1
 
-    # 889 each, with an error of 28.
+    # Expected 889 each, with a standard deviation of 28.
     assert max(abs(each - 8000 / 9) for each in count) < 130
 
 
@@ -170,6 +170,6 @@ def test_a_matching_is_called_at_all_nodes_at_once(site):
     for one in nodes:
         one.round()
 
-    # Both have the first address of all, so both are the ones who call.
+    # Both nodes have the lowest address, so both initiate.
     assert all(one.ctx.take(Offer) for one in nodes)
     assert all(one.ctx.now() == 1.0 for one in nodes)

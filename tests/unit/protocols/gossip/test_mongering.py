@@ -1,4 +1,4 @@
-"""Rumor mongering: whom a site tells, what it answers, and when it stops."""
+"""Rumor mongering: choosing peers, sending feedback, and stopping."""
 
 import pytest
 
@@ -14,7 +14,7 @@ A, B, C = PEERS[:3]
 
 
 def told(one):
-    """Take what was told, and return to whom."""
+    """Take the sent ``Tell`` messages and return their recipients."""
     return [peer for peer, _ in one.ctx.take_all(Tell)]
 
 
@@ -126,7 +126,7 @@ def test_a_coin_ends_it_with_odds_of_one_in_k(recorders, site):
             rounds += len(told(one))
         lengths.append(rounds)
 
-    # A geometric distribution: mean 4, spread 3.5, so 0.17 of error over 400.
+    # Geometric distribution: mean 4, std 3.5, so a standard error of 0.17 over 400.
     assert sum(lengths) / len(lengths) == pytest.approx(4, abs=0.6)
 
 
@@ -227,7 +227,7 @@ def test_a_forged_answer_does_not_end_a_rumor(site):
 
     assert reasons == {again} == {"feedback on what it was not told"}
     assert told(one)
-    one.hear(peer, Feedback(bytes(16), False))  # of what is cold: no offense
+    one.hear(peer, Feedback(bytes(16), False))  # an inactive rumor: not an error
 
 
 def test_questions_of_one_round_are_answered_up_to_a_bound(site):

@@ -1,4 +1,4 @@
-"""Naive gossip: each peer once, with the same odds."""
+"""Naive gossip: a rumor is forwarded once, to each peer with a fixed probability."""
 
 import pytest
 
@@ -34,7 +34,7 @@ def test_odds_decide_how_many_are_told(site):
     for number in range(200):
         one.node.publish(b"%d" % number)
 
-    # 1600 chances of a quarter: 400, and an error of 17.
+    # 1600 trials with probability 1/4: mean 400, standard deviation 17.
     assert len(one.ctx.take_all(Tell)) == pytest.approx(400, abs=70)
 
 

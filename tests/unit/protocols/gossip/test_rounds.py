@@ -1,4 +1,4 @@
-"""Rounds begin once each, by everybody's clock, whatever rounding does to seconds."""
+"""Each round starts exactly once on a shared schedule, despite float rounding."""
 
 import pytest
 

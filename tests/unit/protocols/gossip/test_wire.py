@@ -1,4 +1,4 @@
-"""What gossip protocols put on the wire, to the byte, and what they refuse to read."""
+"""The exact encoding of gossip messages, and the limits enforced on decoding."""
 
 import msgspec
 import pytest

@@ -1,4 +1,4 @@
-"""Balance and disruption, against closed forms; the figures of the papers."""
+"""Balance and disruption, checked against closed forms and published figures."""
 
 from math import sqrt
 
@@ -140,11 +140,11 @@ def test_maglev_shuffles_little():
 @pytest.mark.parametrize("way", [Modulo, Rendezvous, Jump, Maglev])
 def test_loads_vary_no_more_than_those_of_keys_thrown_at_random(way):
     nodes, keys = 20, 20_000
-    thrown = sqrt((nodes - 1) / keys)  # of a multinomial count, in mean shares
+    thrown = sqrt((nodes - 1) / keys)  # multinomial std / mean
 
     found = evenness(way, nodes, keys)
 
-    # Maglev's and modulo's own unevenness, 1 place in 3,277, adds nothing to see.
+    # Maglev's and modulo's inherent imbalance, 1 slot in 3,277, is negligible.
     assert found.std < 2 * thrown
     assert found.most < 1 + 4 * sqrt(nodes / keys)
 

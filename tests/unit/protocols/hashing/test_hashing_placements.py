@@ -1,4 +1,4 @@
-"""Each way of placing keys, against published vectors and what its paper promises."""
+"""Each placement scheme, checked against published vectors and its guarantees."""
 
 from itertools import pairwise
 
@@ -45,7 +45,7 @@ def test_a_key_jumps_to_the_newest_bucket_or_stays():
 
 
 def test_hashes_are_the_same_in_every_process():
-    # The first 8 bytes of a BLAKE2b of that length: b2sum -l 64 says the same.
+    # BLAKE2b with an 8-byte digest; matches b2sum -l 64.
     assert hash_of("p2pkit") == hash_of(b"p2pkit") == 0xF7A751F9E434E20E
 
 

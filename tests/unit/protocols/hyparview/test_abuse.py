@@ -1,4 +1,4 @@
-"""What peers may send to a HyParView node: bounded, counted, and never believed."""
+"""A HyParView node validates and rate-limits what its peers send."""
 
 import msgspec
 import pytest

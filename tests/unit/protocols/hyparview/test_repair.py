@@ -1,4 +1,4 @@
-"""Who is asked for a place, who is refused, and who is not."""
+"""Active view repair: sending, accepting and refusing neighbor requests."""
 
 import pytest
 
@@ -13,7 +13,7 @@ def one():
 
 
 def fill(one, count=5):
-    """Give the node so many neighbors; return their streams."""
+    """Give the node `count` neighbors and return their streams."""
     streams = []
     for number in range(1, count + 1):
         streams.append(one.arrive(number))
@@ -129,7 +129,7 @@ def test_with_repair_switched_off_nobody_is_asked(one):
 
 
 def lose(one, streams):
-    """Break the links to these neighbors, and take what follows off the wire."""
+    """Close the links to these neighbors and discard the resulting messages."""
     for stream in streams:
         one.node.on_closed(stream)
     one.ctx.take_all()

@@ -1,4 +1,4 @@
-"""Ids made of addresses, against the five published ones of BEP 42."""
+"""Node ids derived from IP addresses, checked against BEP 42's five vectors."""
 
 import random
 
@@ -59,7 +59,7 @@ def test_a_local_host_may_have_any_id(host):
     assert hardened.fits((1 << 160) - 1, host)
 
 
-# Pitfall: Python calls these private, and libtorrent sends an error to a misfit there.
+# Pitfall: Python calls these private, but libtorrent rejects a mismatched id there.
 @pytest.mark.parametrize(
     "host",
     [
@@ -72,7 +72,7 @@ def test_a_host_of_any_other_network_may_not(host):
     assert not hardened.fits((1 << 160) - 1, host)
 
 
-# Pitfall: ids made of loopback addresses: the whole cluster shares a prefix.
+# Pitfall: with ids derived from loopback addresses, the whole cluster shares a prefix.
 def test_without_the_switch_ids_are_spread_over_the_space_whatever_the_address():
     ids = [
         Kademlia.choose_id(random.Random(i), ("127.0.0.1", 6881 + i), KademliaConfig())

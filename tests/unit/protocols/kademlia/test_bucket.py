@@ -1,4 +1,4 @@
-"""One bucket: who gets in, who stays, who goes."""
+"""One k-bucket: insertion, ordering, replacement and eviction."""
 
 import pytest
 
@@ -9,15 +9,15 @@ from tests.one_node import peer, peers
 
 @pytest.fixture
 def bucket():
-    """Return a bucket of three that 1, 2 and 3 were heard in, in this order."""
+    """Return a full bucket with contacts 1, 2 and 3, seen in that order."""
     bucket = KBucket(3, 0.0)
     for at, contact in enumerate(peers([1, 2, 3])):
         bucket.heard(contact, float(at))
     return bucket
 
 
-# Pitfall: a known contact that is not moved to the tail turns "least recently
-# heard from" into "first come".
+# Pitfall: if a known contact is not moved to the tail, "least recently seen" degrades
+# to "first in".
 def test_the_oldest_that_is_heard_again_moves_to_the_end(bucket):
     place = bucket.heard(bucket.oldest().contact, 10.0)
 

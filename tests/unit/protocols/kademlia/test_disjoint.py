@@ -1,4 +1,4 @@
-"""Disjoint paths: nobody is asked on two, and nobody's word counts on two."""
+"""Disjoint lookup paths: each peer, and the contacts it returns, serve one path."""
 
 import random
 
@@ -19,7 +19,7 @@ def walk_of(d, k=8, alpha=3, **settings):
 
 
 def run(walk, answers):
-    """Answer every request at once; return how often each id was asked."""
+    """Answer every request immediately; return the queried ids in order."""
     asked = []
     while batch := walk.step(0.0):
         for one in batch:
@@ -30,7 +30,7 @@ def run(walk, answers):
 
 
 def network(n, known, rng):
-    """Return `n` ids, and what each of them names: the nearest of those it knows."""
+    """Return `n` ids and a function giving the closest contacts that each knows."""
     ids = sorted(rng.getrandbits(40) for _ in range(n))
     tables = {one: rng.sample(ids, known) for one in ids}
     near = k_closest(ids, 0, 20)  # those near the key know each other
@@ -62,7 +62,7 @@ def test_what_a_peer_names_is_asked_on_its_own_path_alone():
     walk.add(peers([100, 200]))
     one, two = walk.step(0.0)
 
-    walk.on_reply(one, peers([1, 2]), 0.0)  # a liar's fellows
+    walk.on_reply(one, peers([1, 2]), 0.0)  # an attacker's accomplices
     walk.on_reply(two, peers([50, 60]), 0.0)
 
     first, second = walk.step(0.0)

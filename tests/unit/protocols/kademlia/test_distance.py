@@ -1,4 +1,4 @@
-"""The XOR metric, and the ranges of ids that it makes."""
+"""The XOR metric and the id ranges that it induces."""
 
 import random
 
@@ -22,7 +22,7 @@ def test_the_branches_of_a_node_and_itself_are_the_whole_id_space():
     covered = sum(len(branch(own, depth)) for depth in range(ID_BITS - 1, 96, -1))
     rest = [branch(own, depth) for depth in range(97)]
 
-    assert covered == (1 << 63) - 1  # len() of a range cannot say more
+    assert covered == (1 << 63) - 1  # the maximum len() of a range
     assert sum(r.stop - r.start for r in rest) + covered + 1 == 1 << 160
 
 

@@ -1,4 +1,4 @@
-"""Few places for one /24: in the table, and among the k nearest of a lookup."""
+"""Limits on contacts per /24 subnet, in the routing table and in lookups."""
 
 import pytest
 

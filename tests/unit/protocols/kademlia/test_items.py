@@ -1,4 +1,4 @@
-"""Items, against the three published ones of BEP 44."""
+"""Stored items, checked against BEP 44's three test vectors."""
 
 import hashlib
 

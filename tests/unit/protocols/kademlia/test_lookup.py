@@ -1,4 +1,4 @@
-"""The walk toward a key, one step at a time."""
+"""The iterative lookup, driven one step at a time."""
 
 import pytest
 
@@ -104,7 +104,7 @@ def test_one_that_failed_is_left_out_and_the_next_takes_its_place():
     assert [c.contact.id for c in lookup.closest()] == [2, 3]
 
 
-# Pitfall: an error out of an empty maximum when everybody is dead.
+# Pitfall: max() of an empty sequence raises when all peers are dead.
 def test_when_all_fail_it_ends_with_nobody():
     lookup = walk(1, 2, 3)
 
@@ -121,7 +121,7 @@ def test_with_nobody_to_ask_it_ends_at_once():
     assert (asked(lookup), lookup.done) == ({}, True)
 
 
-# Pitfall: self in the results, self asked.
+# Pitfall: the node queries itself or appears in its own results.
 def test_we_are_never_a_candidate_under_our_id_nor_at_our_address():
     lookup = walk(3)
     now = asked(lookup)

@@ -1,4 +1,4 @@
-"""One node's verbs: joining, pinging, looking up, and ending."""
+"""One Kademlia node's operations: join, ping, lookup and stop."""
 
 import pytest
 
@@ -20,7 +20,7 @@ def one(recorders):
 
 
 def closing(one, verb):
-    """Return the closing events of a verb."""
+    """Return the `Finished` events of the given operation."""
     events = [event for event in one.ctx.events if isinstance(event, Finished)]
     return [event for event in events if event.verb == verb]
 
@@ -106,7 +106,7 @@ def test_a_lookup_ends_with_those_that_answered_nearest_first(one):
     assert closing(one, "lookup") == [operation.event()]
 
 
-# Pitfall: an empty table or a table of the dead ends in an error out of max().
+# Pitfall: max() raises when the routing table is empty or all its contacts are dead.
 def test_a_lookup_with_nobody_to_ask_finds_nobody(one):
     assert one.node.lookup(0).result == []
 
@@ -274,7 +274,7 @@ def test_the_highest_sequence_number_has_no_successor(one):
 
 
 def sampled(one, answer):
-    """Ask a peer for a sample; return the operation after an answer, or silence."""
+    """Request a sample; return the operation after `answer`, or a timeout if None."""
     operation = one.node.sample_infohashes(peer(5))
     _, query = one.ctx.take(m.SampleInfohashes)
     if answer is None:
@@ -288,7 +288,7 @@ def sampled(one, answer):
     ("answer", "why"),
     [
         (lambda tid: m.Error(tid, 204, "Method Unknown"), "does not know BEP 51"),
-        # As libtorrent's kind does with any query that it does not know.
+        # How libtorrent and similar clients answer any unknown query.
         (lambda tid: m.Reply(tid, 5, nodes=(peer(6),)), "does not know BEP 51"),
         (lambda tid: m.Error(tid, 202, "busy"), "refuses: busy"),
         (None, "does not answer"),
