@@ -23,7 +23,7 @@ print(*(one for one in every if not one.startswith('p2pkit')), sep='\n')" > requ
 
 # The wheel holds the lectures and the released labs, and none of labs/source.
 FROM pip AS kit
-COPY README.md LICENSE ./
+COPY README.md LICENSE hatch_build.py ./
 COPY p2pkit ./p2pkit
 COPY notebooks ./notebooks
 COPY labs ./labs

@@ -5,8 +5,6 @@ cluster (`Cluster.add_attackers`). They can send to that cluster's nodes only; s
 `core.addresses`. A system has its own attackers in ``systems/NAME/attacks.py``.
 """
 
-from typing import TYPE_CHECKING
-
 from p2pkit._aliases import getattr_for
 from p2pkit.attacks.eclipse import Eclipse, EclipseConfig
 from p2pkit.attacks.poisoning import IndexPoisoner, Replayer, ValuePoisoner
@@ -20,5 +18,4 @@ __all__ = [
 ]  # fmt: skip
 
 
-if not TYPE_CHECKING:
-    __getattr__ = getattr_for(__name__)
+__getattr__ = getattr_for(__name__)

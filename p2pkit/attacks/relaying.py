@@ -9,8 +9,6 @@ Defense: ``pubsub/gossipsub.py`` and ``pubsub/score.py``.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from p2pkit._aliases import getattr_for
 from p2pkit.core import Address, StreamContext
 from p2pkit.protocols import Gossipsub
@@ -34,5 +32,4 @@ class BlackHole(Gossipsub):
         """Drop the message."""
 
 
-if not TYPE_CHECKING:
-    __getattr__ = getattr_for(__name__)
+__getattr__ = getattr_for(__name__)

@@ -12,8 +12,8 @@ from importlib import metadata
 from importlib.util import find_spec
 from typing import NamedTuple
 
-from p2pkit._addons import PROBES, load_all
-from p2pkit.cli.guard import say
+from p2pkit._addons import PROBES
+from p2pkit.cli.guard import loaded, say
 from p2pkit.observe.graph import install_line
 
 WORDS = {"ok": "yes", "limited": "limited", "missing": "no"}
@@ -169,7 +169,7 @@ CHECKS: dict[str, Callable[[], tuple[str, str, str]]] = {
 
 def run_doctor(*, as_json: bool) -> None:
     """Run all checks and print them; exit with 1 if p2pkit cannot run at all."""
-    checks = CHECKS | load_all(PROBES)
+    checks = CHECKS | loaded(PROBES)
     findings = [Finding(name, *check()) for name, check in checks.items()]
     if as_json:
         say(json.dumps([one._asdict() for one in findings]))

@@ -1,3 +1,5 @@
+import typing
+
 from .cluster import Cluster, Node
 from .machines.dask import DaskLauncher
 from .routers.layout import Router
@@ -5,3 +7,5 @@ from .routers.layout import Router
 __all__ = [
     "Cluster", "DaskLauncher", "Node", "Router",
 ]  # fmt: skip
+
+def __getattr__(name: str) -> typing.Any: ...  # names that moved to an add-on

@@ -11,7 +11,6 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import combinations
 from math import isqrt, log, log1p
-from typing import TYPE_CHECKING
 
 from p2pkit._aliases import getattr_for
 
@@ -324,5 +323,4 @@ def _size(n: int) -> int:
     return n
 
 
-if not TYPE_CHECKING:
-    __getattr__ = getattr_for(__name__)
+__getattr__ = getattr_for(__name__)

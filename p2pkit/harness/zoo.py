@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from itertools import permutations
 from statistics import median
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from p2pkit import protocols as kit
 from p2pkit._addons import TRIALS, load_all
@@ -521,5 +521,4 @@ for _module in load_all(TRIALS).values():
     WHOLE |= _module.WHOLE
     BUGS |= _module.BUGS
 
-if not TYPE_CHECKING:
-    __getattr__ = getattr_for(__name__)
+__getattr__ = getattr_for(__name__)

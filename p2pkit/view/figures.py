@@ -219,5 +219,4 @@ def _number(value: float) -> str:
     return f"{value:.4g}"
 
 
-if not TYPE_CHECKING:
-    __getattr__ = getattr_for(__name__)
+__getattr__ = getattr_for(__name__)

@@ -53,7 +53,7 @@ def dump(value: Any) -> bytes:
     --------
     >>> load(dump({"ids": (1, 2**200), "seen": {b"x"}}))
     {'ids': (1, 1606938044258990275541962092341162602522202993782792835301376), \
-    'seen': {b'x'}}
+'seen': {b'x'}}
     """
     try:
         return _encode(_flat(value, MAX_DEPTH))

@@ -8,8 +8,8 @@ from functools import partial
 from typing import Any
 
 from p2pkit.cluster.carrier import MAIN
+from p2pkit.cluster.external import NO_CLOCK
 from p2pkit.cluster.packets.holding import WiredPopulation
-from p2pkit.cluster.servers import NO_CLOCK
 from p2pkit.core import ClusterError, Operation, Protocol
 from p2pkit.harness.servers.server import Server
 

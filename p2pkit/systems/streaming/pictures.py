@@ -61,5 +61,4 @@ def _level_s(event: Buffered | Stalled) -> float:
     return event.buffer_s + event.duration_s if isinstance(event, Buffered) else 0.0
 
 
-if not TYPE_CHECKING:
-    __getattr__ = getattr_for(__name__)
+__getattr__ = getattr_for(__name__)

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from p2pkit.classroom.experiments.search_experiments import expected_coverage
-from p2pkit.classroom.published import EXPERIMENTS, Row, experiment, search
+from p2pkit.classroom.published import Row, experiment, search
 from p2pkit.core import LabError
 
 
@@ -16,7 +16,6 @@ def of(rows: Iterator[Row], quantity: str) -> list[Row]:
 
 
 def test_the_command_line_knows_the_experiment() -> None:
-    assert EXPERIMENTS["search"] == "p2pkit.classroom.published.search"
     assert experiment("search") is search.rows
 
 

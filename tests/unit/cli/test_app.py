@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from p2pkit.classroom.published import EXPERIMENTS
+from p2pkit._addons import EXPERIMENTS, bundled
 from p2pkit.cli.node import protocol_named, require_loopback
 from p2pkit.core import LocalProtocolError
 from p2pkit.protocols import PROTOCOLS
@@ -47,7 +47,7 @@ def test_no_summary_of_a_command_is_cut(p2pkit):
 def test_the_help_of_bench_names_every_experiment(p2pkit):
     words = re.findall(r"[\w-]+", p2pkit("bench", "--help").stdout)
 
-    assert set(EXPERIMENTS) <= set(words)
+    assert set(bundled(EXPERIMENTS)) <= set(words)
 
 
 @pytest.mark.parametrize("name", ["Kademlia", "kademlia", "KADEMLIA"])

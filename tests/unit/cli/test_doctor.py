@@ -11,6 +11,7 @@ from p2pkit.cli import doctor
 def test_the_table_does_not_swallow_the_name_of_an_extra(monkeypatch, capsys):
     found = ("missing", "not installed", 'pip install -e ".[fast]"')
     monkeypatch.setattr(doctor, "CHECKS", {"uvloop": lambda: found})
+    monkeypatch.setattr(doctor, "loaded", lambda _: {})
 
     doctor.run_doctor(as_json=False)
     table = capsys.readouterr().out
