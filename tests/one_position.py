@@ -52,7 +52,7 @@ class OnePosition:
         return answer
 
     def next_request(self, kind: type) -> tuple[Contact, Any]:
-        """Take the oldest request of a kind, and whom it went to."""
+        """Pop the oldest request of a type; return its recipient and the request."""
         address, request = self.ctx.take(kind)
         return Contact(request.to[0] if request.to else -1, address), request
 

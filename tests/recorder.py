@@ -1,6 +1,6 @@
-"""A fake driver: one node, and a test that plays everybody else.
+"""A fake driver for a single node; the test plays all its peers.
 
-Time stands still until the test moves it; what the node sends waits to be taken.
+Time advances only when the test says so, and sent messages queue up for inspection.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ class RecordedTimer:
 
 
 class Recorder:
-    """A Context that keeps what the node says, for the test to take piece by piece."""
+    """A Context that records the node's messages and events for the test to check."""
 
     def __init__(
         self,
@@ -33,7 +33,7 @@ class Recorder:
     ) -> None:
         self.me = Contact(node_id, address)
         self.rng = random.Random(seed)
-        self.codec = codec  # what is sent has to fit the wire, if there is one
+        self.codec = codec  # if set, sent messages must round-trip through it
         self.sent: list[tuple[Address, Any]] = []
         self.events: list[Event] = []
         self.now_s = 0.0
@@ -60,20 +60,20 @@ class Recorder:
     # --- the test's side ----------------------------------------------------------
 
     def take(self, kind: type = object) -> tuple[Address, Any]:
-        """Take the oldest message of a kind, and whom it went to."""
+        """Pop the oldest sent message of a type, as (destination, message)."""
         for index, (_, message) in enumerate(self.sent):
             if isinstance(message, kind):
                 return self.sent.pop(index)
         raise AssertionError(f"no {kind.__name__} was sent, only {self.sent}")
 
     def take_all(self, kind: type = object) -> list[tuple[Address, Any]]:
-        """Take every message of a kind, oldest first."""
+        """Remove and return all sent messages of a type, oldest first."""
         taken = [one for one in self.sent if isinstance(one[1], kind)]
         self.sent = [one for one in self.sent if not isinstance(one[1], kind)]
         return taken
 
     def advance(self, seconds: float) -> None:
-        """Let time pass, and timers ring in their order."""
+        """Advance time, firing due timers in order."""
         until_s = self.now_s + seconds
         while self._timers and self._timers[0][0] <= until_s:
             self.now_s, _, timer = heapq.heappop(self._timers)
@@ -84,5 +84,5 @@ class Recorder:
 
     @property
     def timers(self) -> int:
-        """How many timers are set and not canceled."""
+        """The number of pending timers."""
         return sum(timer.call is not None for _, _, timer in self._timers)

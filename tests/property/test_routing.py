@@ -1,4 +1,4 @@
-"""Ids, tables and walks, against dictionaries and brute force."""
+"""Ids, routing tables and lookups, checked against models and brute force."""
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -79,7 +79,7 @@ def test_a_table_names_the_closest_of_all_it_holds(heard, target, k):
 
 
 class Buckets(RuleBasedStateMachine):
-    """A table beside a model: who is in each range, oldest first, and who waits."""
+    """Checks a routing table's buckets, LRU order and replacement caches."""
 
     contacts = Bundle("contacts")
 

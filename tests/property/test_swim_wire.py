@@ -1,4 +1,4 @@
-"""Any message comes back, any bytes are read or refused, and claims settle."""
+"""SWIM messages round-trip, bad input is rejected, and member state stays valid."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""A register on Paxos, with JSON messages and no events: a second test of the search.
+"""A Paxos register with JSON messages and no events, to test the bug search.
 
 Source: D. Rystsov, "CASPaxos: Replicated State Machines without logs", 2018. It has no
-leader, and no timer but that of a call.
+leader, and its only timer is the timeout of each call.
 """
 
 import json
@@ -88,7 +88,7 @@ class Paxos(Protocol):
 
 
 class ForgetsPromise(Paxos):
-    """Keeps what it accepted across a restart, but not what it promised since."""
+    """Persists its accepted ballot across a restart, but not later promises."""
 
     def save(self):
         return json.dumps([self.accepted, self.accepted, self.value]).encode()

@@ -1,15 +1,15 @@
-"""A register on a majority of nodes, as somebody writes it who wants to have it tested.
+"""A majority-quorum register, written as a user would write it for testing.
 
 Source: H. Attiya, A. Bar-Noy and D. Dolev, "Sharing memory robustly in message-passing
-systems", JACM 1995. `Hasty` leaves out what the paper calls the second phase of a read;
-`Forgetful` counts its requests from 1 again after a crash, and takes late answers for
-those that it waits for.
+systems", JACM 1995. `Hasty` omits the write-back phase of a read. `Forgetful` restarts
+its request numbers at 1 after a crash, so it mistakes late replies for replies to its
+new requests.
 """
 
 from p2pkit.core import LocalProtocolError, Message, MsgpackCodec, Operation, Protocol
 
 Stamp = tuple[int, str, int]
-"""Number, host, and which of its writes: no two writes have the same."""
+"""A unique write timestamp: (counter, host, the host's request number)."""
 
 
 class Ask(Message, frozen=True):
@@ -39,7 +39,7 @@ class Quorum(Protocol):
     def __init__(self, ctx, config):
         super().__init__(ctx, config)
         self.stamp, self.value = (0, "", 0), 0
-        self.turns = {}  # by number: answers so far, and what to do with a majority
+        self.turns = {}  # by request number: (replies, quorum callback)
         self.turn = 0
 
     def read(self):

@@ -1,4 +1,4 @@
-"""Raft as a user would write it, with five planted bugs, to test the search with.
+"""Raft as a user would write it, with five seeded bugs for the bug search to find.
 
 Source: D. Ongaro and J. Ousterhout, "In Search of an Understandable Consensus
 Algorithm", USENIX ATC 2014. The state machine is one register, and reads go through
@@ -44,7 +44,7 @@ class Append(Message, frozen=True):
 class Appended(Message, frozen=True):
     term: int
     ok: bool
-    index: int  # the last that matches, or that may match
+    index: int  # last index that matches, or may match
 
 
 class Elected(Event, frozen=True):
@@ -57,7 +57,7 @@ class Applied(Event, frozen=True):
 
 
 class RaftConfig(Settings, frozen=True):
-    election_s: float = 0.15  # up to twice as long
+    election_s: float = 0.15  # randomized up to twice this
     heartbeat_s: float = 0.05
     batch: int = 16
 

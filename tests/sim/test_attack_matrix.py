@@ -1,4 +1,4 @@
-"""The attack matrix: that it is complete, that it can fail, and what it claims."""
+"""The attack matrix is complete, can detect failures, and its results reproduce."""
 
 from importlib import import_module
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Sybil and Eclipse on a chosen key, and what each defense is worth: the claims."""
+"""Sybil and eclipse attacks on a chosen key, and the effect of each defense."""
 
 import pytest
 
@@ -16,7 +16,7 @@ HARDENED = {"bep42": "enforce", "max_per_net": 1, "paths": 3}
 
 
 def attacked(seed, count=16, machines=1, **settings):
-    """Return a network with Eclipses beside the key, and the value put since then."""
+    """Return a cluster with attackers near the key and the value stored afterwards."""
     cluster = Cluster(
         Kademlia, 64, seed=seed, carrier="virtual", progress="none", **settings
     )
@@ -28,7 +28,7 @@ def attacked(seed, count=16, machines=1, **settings):
 
 
 def reads(cluster, count=30):
-    """Return the share of reads by honest nodes that bring the value."""
+    """Return the fraction of reads by honest nodes that return the value."""
     readers = seeded(cluster.seed, "readers").choices(cluster.honest[4:], k=count)
     return sum(one.get(KEY) == VALUE for one in readers) / count
 
@@ -62,9 +62,9 @@ def test_with_as_many_nets_as_places_the_rule_of_one_a_net_is_worth_nothing():
         assert reads(cluster) == 0.0
 
 
-# Each address has one place in the eighth of the id space around the key, where the
-# honest have n / 8: so m addresses take a share of m / (m + n / 8); +-0.15 over six
-# networks, a seventh of which chance alone does to one.
+# Each address can get one id in the eighth of the id space around the key, which holds
+# n / 8 honest nodes. So m addresses capture m / (m + n / 8) of the slots, +-0.15 over
+# six networks; a single network varies by about 1/7 from randomness.
 @pytest.mark.parametrize(("count", "machines"), [(8, 8), large(24, 24), large(56, 1)])
 def test_under_bep_42_every_address_is_worth_eight_honest_nodes_and_no_more(
     count, machines

@@ -1,4 +1,4 @@
-"""What was saved to a folder comes back in another cluster; damage is named."""
+"""A backup can be restored into another cluster, and damage is reported."""
 
 import pytest
 

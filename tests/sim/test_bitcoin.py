@@ -1,4 +1,4 @@
-"""Bitcoin nodes agree, and the experiments on them give the published numbers."""
+"""Bitcoin nodes reach consensus, and the experiments reproduce published results."""
 
 from math import sqrt
 from statistics import fmean
@@ -60,7 +60,7 @@ def test_a_burst_of_blocks_is_asked_for_and_announced_in_batches(way):
     sent = net.sim.nodes["n01"].counters.sent
     told = sum(sent[kind].messages for kind in ("Headers", "Inv") if kind in sent)
     assert {one.tip().height for one in others} == {100}
-    assert max(told, sent["GetData"].messages) <= 20  # a hundred each, one by one
+    assert max(told, sent["GetData"].messages) <= 20  # 100 each without batching
 
 
 @pytest.mark.parametrize("rival_blocks", [0, 2])
@@ -152,7 +152,7 @@ def test_a_wrong_argument_is_a_sentence(verb, args, said):
 
 
 def within_error(odds, tries):
-    """Three standard errors, and one hit for odds too small to expect any."""
+    """Return a tolerance of three standard errors, plus one hit for rare events."""
     return approx(odds, abs=3 * sqrt(odds * (1 - odds) / tries) + 1 / tries)
 
 

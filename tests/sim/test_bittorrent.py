@@ -1,4 +1,4 @@
-"""A swarm in virtual time: everybody gets the file, near the textbook's bound."""
+"""A simulated swarm delivers the file to all peers, close to the theoretical bound."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ def test_a_seeder_hardly_sends_a_piece_twice_until_each_was_sent() -> None:
 
 def test_twenty_peers_have_equal_shares_of_one_slot() -> None:
     sim, served = Simulation(seed=7), Counter[object]()
-    slow = BitTorrentConfig(slots=1, max_upload=100)  # nobody is ever done
+    slow = BitTorrentConfig(slots=1, max_upload=100)  # no peer ever finishes
     alone = BitTorrentConfig(max_peers=1)
     metainfo = describe_bytes("lecture.txt", CONTENT)
     seeder, *others = (

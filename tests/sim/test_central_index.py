@@ -1,4 +1,4 @@
-"""The central index: two messages find everything, until it dies."""
+"""A central index finds any file in two messages, but is a single point of failure."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ def test_a_full_index_refuses_whoever_comes_later() -> None:
 
 def test_files_beyond_the_limit_are_not_listed_and_counted() -> None:
     class Loose(CentralIndex):
-        """A peer that does not keep to the limit of its index."""
+        """A peer that ignores the index's limit on shared files."""
 
         def share(self, name: str, data: bytes = b"") -> None:
             self.shelf.files[name] = data

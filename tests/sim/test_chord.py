@@ -1,4 +1,4 @@
-"""Chord's claims in virtual time: joins, crashes, leaving, copies, published tables."""
+"""Chord in simulation: joins, crashes, leaves, replication and published results."""
 
 import statistics
 
@@ -58,7 +58,7 @@ def test_eight_that_join_at_once_and_a_third_that_dies_leave_one_ring(seed):
 
 
 def test_the_ring_stays_one_after_every_second_of_crashes_and_joins():
-    """One crash or join at a time, and the lists have time to follow."""
+    """One crash or join at a time, with time for successor lists to stabilize."""
     ring = ChordRing(20, stabilize_s=1.0)
     ring.settle()
     for step in range(12):
@@ -173,8 +173,8 @@ def test_one_crash_cuts_the_naive_ring_for_good_and_not_ours():
     assert not check.appendages(naive)
 
 
-# Half of log2 N to the node before the key, and 0.8 to 1.0 for the last hop. Small
-# rings differ more from each other than lookups on one of them.
+# Expected: half of log2 N hops to the key's predecessor, plus 0.8 to 1.0 for the last
+# hop. Small rings vary more between rings than between lookups on one ring.
 @pytest.mark.parametrize(
     ("nodes", "hops", "rings", "lookups"),
     [
@@ -195,7 +195,7 @@ def test_paths_are_as_long_as_the_table_says(nodes, hops, rings, lookups):
 
 
 def test_a_path_is_what_the_pseudocode_of_the_paper_walks():
-    """Figure 5, followed by hand on the same ids, hop for hop, also by an owner."""
+    """Compare hop counts with Figure 5's pseudocode, also for a node's own keys."""
     ring = experiments.PlacedRing(24, 5, ChordConfig.of(successors=1, id_bits=12))
     ids = sorted(node.me.id for node in ring.nodes)
 
@@ -224,7 +224,7 @@ def test_a_path_is_what_the_pseudocode_of_the_paper_walks():
 )
 def test_lookups_survive_half_of_all_nodes_dying_at_once(dead, path, timeouts):
     rows = [experiments.failures([dead], seed, lookups=250)[0] for seed in range(4)]
-    hops = sum(row["hops"] for row in rows) / 4 - 1  # to the node before the key
+    hops = sum(row["hops"] for row in rows) / 4 - 1  # to the key's predecessor
     late = sum(row["timeouts"] for row in rows) / 4
 
     assert hops == pytest.approx(path, rel=0.05)

@@ -1,6 +1,6 @@
-"""Every interleaving of joins, failures and repair on small rings: ours and the twin.
+"""Model-check Chord and NaiveChord: all orders of joins, failures and repairs.
 
-Two that stay, or three, are Zave's r + 1 for lists of one successor, or of two.
+The two or three stable nodes are Zave's r + 1, for successor lists of length 1 or 2.
 """
 
 import pytest
@@ -22,10 +22,10 @@ from tests.sizes import large
 @pytest.mark.parametrize(
     ("layout", "events", "at_once"),
     [
-        ("SSSN", 2, 1),  # a join and its end
-        large("SSSN", 2, 2),  # while any two repair
+        ("SSSN", 2, 1),  # a join, then its failure
+        large("SSSN", 2, 2),  # with two concurrent repairs
         ("SSSF", 1, 3),
-        large("SSSFN", 3, 1),  # five places, and all that can happen to them
+        large("SSSFN", 3, 1),  # five nodes, all possible events
         large("SSFSN", 2, 1),
     ],
 )
@@ -44,7 +44,7 @@ def test_the_naive_twin_breaks_although_every_failure_spares_a_successor():
     assert "no living successor" in seen.violation.reason
     steps = [str(moment) for moment in seen.violation.story]
     assert "fail N2" in steps
-    # It breaks after the failure, when hearsay of the dead newcomer is believed.
+    # It breaks after the failure, when a node adopts the dead node as successor.
     assert steps.index("fail N2") < len(steps) - 1
     assert seen.violation.story[-1].ring[1].successors == ("N2",)
 
@@ -61,7 +61,7 @@ def test_the_naive_twin_is_right_while_nobody_fails():
 
 
 class SetInItsWays(NaiveChord):
-    """A twin that keeps its first predecessor: who joins is never let in between."""
+    """A variant that keeps its first predecessor, so new nodes are never inserted."""
 
     def receive(self, sender, message):
         before = self.predecessor

@@ -1,4 +1,4 @@
-"""Rings that the network parted become one again, by themselves; so do lone nodes."""
+"""Partitioned rings and isolated nodes merge automatically once the network heals."""
 
 import pytest
 
@@ -9,11 +9,11 @@ from p2pkit.protocols.chord.reunion import REMEMBERED
 from tests.chord_ring import ChordRing
 from tests.sizes import large
 
-PARTED_S = 100.0  # longer than it takes until each part has forgotten the others
+PARTED_S = 100.0  # long enough for each side to forget the others
 
 
 def split(ring, parts):
-    """Part the nodes, in an order that has nothing to do with their ids."""
+    """Partition the nodes at random, independently of their ids."""
     some = ring.rng.sample(ring.nodes, len(ring.nodes))
     groups = [[one.me.address for one in some[i::parts]] for i in range(parts)]
     ring.faults.add(Partition(groups))
@@ -21,7 +21,7 @@ def split(ring, parts):
 
 
 def comes_together(ring, within_s=600):
-    """Let time pass, with no verb called, until the ring is one and in order."""
+    """Advance time without any calls; return whether the ring merges and stabilizes."""
     for _ in range(within_s // 10):
         ring.sim.advance(10)
         if check.ring(ring) and check.symmetry(ring) and check.successor_lists(ring):
@@ -36,7 +36,7 @@ def comes_together(ring, within_s=600):
         (3, {"lookup": "recursive"}),
         large(5, {"successors": 2}),
         large(2, {"virtual_nodes": 4}),
-        (20, {}),  # everybody alone
+        (20, {}),  # every node isolated
     ],
 )
 def test_parted_rings_become_one_and_lose_nothing_that_was_put_meanwhile(
@@ -61,7 +61,7 @@ def test_parted_rings_become_one_and_lose_nothing_that_was_put_meanwhile(
 
 @pytest.mark.parametrize("index", [0, 5])
 def test_a_node_that_was_cut_off_alone_comes_back_unasked(index):
-    """Also the first node, which joined through nobody."""
+    """This includes the first node, which has no bootstrap contact."""
     ring = ChordRing(12)
     ring.settle()
     others = [one.me.address for one in ring.nodes]
@@ -131,7 +131,7 @@ def test_of_two_that_join_at_once_with_one_id_one_is_told():
 
 @pytest.mark.parametrize("seed", range(4))
 def test_further_positions_whose_ids_are_taken_are_done_without(seed):
-    # 24 positions of 64 ids: many would stand where somebody stands.
+    # 24 virtual nodes among 64 ids, so many ids collide.
     ring = ChordRing(1, seed=seed, hashed_ids=False, id_bits=6, virtual_nodes=4)
     for _ in range(5):
         ring.nodes.append(_with_a_free_id(ring))

@@ -1,4 +1,4 @@
-"""Cyclon overlays: everybody is known to about as many as everybody else."""
+"""Cyclon builds a random overlay in which all nodes have similar in-degrees."""
 
 import statistics
 from collections import Counter
@@ -15,7 +15,7 @@ N = 400
 @pytest.fixture(scope="module")
 def overlay():
     network = Network(Cyclon, N)
-    network.sim.advance(200)  # twenty shuffles of everybody
+    network.sim.advance(200)  # twenty shuffles per node
     return network
 
 
@@ -29,8 +29,8 @@ def test_a_tiny_overlay_hangs_together_and_nobody_knows_itself(n):
         assert node.me.address not in node.protocol.view.ages
 
 
-# Swapping keeps the number of entries: each node stands in as many views, on average,
-# as a view has places, and none is forgotten or famous.
+# Shuffling preserves the number of entries, so the mean in-degree equals the view size,
+# and no node's in-degree is very low or very high.
 def test_views_are_full_and_in_degrees_lie_close_around_their_size(overlay):
     found = views.degrees(overlay.snapshot(), "view").values()
 
@@ -55,7 +55,7 @@ def test_walks_end_everywhere_about_equally_often(overlay):
     counts = [found[node.me.address] for node in overlay.nodes]
     assert sum(counts) == 8000
     assert min(counts) > 0
-    # A fair draw has the variance of its mean; in-degrees that differ add a little.
+    # Uniform sampling has variance equal to its mean; uneven in-degrees add some.
     assert statistics.pvariance(counts) < 3 * statistics.mean(counts)
 
 

@@ -1,4 +1,4 @@
-"""Each promise of the replicated stores holds, and each weaker setting breaks one."""
+"""The replicated stores keep their guarantees; each weaker setting violates one."""
 
 import pytest
 

@@ -18,7 +18,7 @@ from p2pkit.view.picture import ATTACKER_COLOR, POISONED
 from tests.sizes import large, thorough
 
 SETTLE_S = 25
-"""Old copies expire, and the meters fill with new calls."""
+"""Time for old replicas to expire and for the meters to reflect new calls."""
 
 
 @pytest.fixture
@@ -172,7 +172,7 @@ def test_on_64_processes_the_eclipse_and_its_defense_show_in_meters_and_capture(
     from p2pkit.observe.capture.layers import KRPC  # scapy takes a second to load
 
     def measure(cluster):
-        """Return the share of reads that succeed, and of Sybils among the stores."""
+        """Return the read success rate, and the fraction of puts sent to Sybils."""
         with cluster.capture() as packets:
             cluster[0].put(PAGE)
             found = [node.get(KEY) for node in cluster.honest[1:]]

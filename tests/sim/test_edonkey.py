@@ -58,7 +58,7 @@ class Net:
 def test_a_file_is_found_and_downloaded(size):
     net = Net()
     owner = net.source(DATA[:size])
-    peer = net.peer(via=owner.ctx.me.address)  # which names its server
+    peer = net.peer(via=owner.ctx.me.address)  # learns the server from it
 
     (hit,) = net.run(peer.search("SONG"))
 
@@ -177,7 +177,7 @@ def test_credit_overtakes_a_longer_wait(credits):
     for peer, link in zip([net.peer(), net.peer(), giver], links, strict=True):
         downloads.append(peer.download(link))
         net.sim.advance(0.5)
-    # While those occupy the only slot, a stranger queues, and then a peer with credit.
+    # While those use the only slot, a peer without credit queues, then one with it.
     late = [net.peer().download(owner.share("x", b"x" * 999))]
     net.sim.advance(1)
     generous = net.source(DATA[::-1], max_upload=1e6)
