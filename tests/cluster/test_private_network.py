@@ -1,4 +1,4 @@
-"""A private network: the cluster's own, without a way out, and without any rights."""
+"""A private network belongs to one cluster, is isolated, and needs no privileges."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ ROOT = Path(__file__).parents[2]
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    """Four nodes, each in a process of its own, in a private network."""
+    """Four nodes, each in a separate process, in a private network."""
     with Cluster(Looker, nodes=4, processes=4, seed=7, network="private") as cluster:
         yield cluster
 
@@ -119,7 +119,8 @@ def test_a_packet_socket_from_inside_sees_the_nodes_alone(cluster: Cluster) -> N
         sniffer.bind(("lo", 0x0003))  # ETH_P_ALL
         sniffer.settimeout(5)
         cluster[0].ping(cluster[3].address)
-        frames = [sniffer.recv(2000) for _ in range(4)]  # each goes out and comes in
+        # Each is seen sent and received
+        frames = [sniffer.recv(2000) for _ in range(4)]
 
     ends = {frame[26:34] for frame in frames}
     hosts = {socket.inet_aton(cluster[index].address[0]) for index in (0, 3)}
@@ -202,7 +203,7 @@ def test_nothing_outlives_a_killed(victim: str) -> None:
         assert controller.stdout is not None
         assert controller.stdout.readline() == "ready\n"
         (supervisor,) = psutil.Process(controller.pid).children()
-        # The supervisor, four hosts, a keeper, its shell, and what that started.
+        # The supervisor, four hosts, a keeper, its shell, and the shell's children.
         until(lambda: len(below(controller.pid)) == 9, limit_s=10)
         processes = below(controller.pid)
         network = network_of(supervisor.pid)
@@ -226,7 +227,7 @@ def networks_in_use() -> set[str]:
         try:
             found.add(network_of(pid))
         except OSError:
-            continue  # it has just ended, or is another user's
+            continue  # it just exited, or belongs to another user
     return found
 
 
@@ -236,7 +237,7 @@ def test_ten_private_clusters_leave_nothing() -> None:
             one.open_socket(socket.AF_PACKET, socket.SOCK_RAW).close()
             one.spawn(["sleep", "1000"])
 
-    once()  # what a first use loads stays
+    once()  # warm-up: lazily loaded resources stay
 
     with leaving_nothing():
         for _ in range(10):

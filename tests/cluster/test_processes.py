@@ -1,4 +1,4 @@
-"""Host processes: they come fast, one does not harm the other, and none is left."""
+"""Host processes start quickly, are isolated from each other, and never leak."""
 
 from __future__ import annotations
 
@@ -44,13 +44,13 @@ ROOT = Path(__file__).parents[2]
 
 @pytest.fixture
 def each_alone() -> Iterator[Cluster]:
-    """Four nodes, each in a process of its own."""
+    """Four nodes, each in a separate process."""
     with Cluster(Pinger, nodes=4, processes=4, seed=7) as cluster:
         yield cluster
 
 
 def run_child(code: str) -> subprocess.Popen[str]:
-    """Start a Python of its own that runs `code` and keeps its stdin open."""
+    """Start a Python subprocess that runs `code` and keeps its stdin open."""
     return subprocess.Popen(
         [sys.executable, "-c", code],
         stdin=subprocess.PIPE,
@@ -142,7 +142,7 @@ def test_what_a_host_said_before_it_died_disturbs_nobody(each_alone: Cluster) ->
             each_alone.call_many, calls, in_flight=10_000, return_errors=True
         )
         os.kill(victim.pid, signal.SIGKILL)
-        # A call that had begun is lost; one that comes later finds its node dead.
+        # A call in flight is lost; a later one finds its node dead.
         lost = [one for one in answers.result(15) if isinstance(one, ClusterError)]
 
     assert 0 < len(lost) <= 5_000
@@ -164,7 +164,7 @@ def test_a_call_names_the_cause_whenever_it_meets_the_dead_host(each_alone) -> N
     carrier = each_alone.run.carrier
     hosts = hosts_of()
     supervisor = hosts[0].parent()
-    supervisor.suspend()  # so the connections end, and nobody tells why
+    supervisor.suspend()  # so the connections close before the cause is reported
     try:
         for one in hosts:
             one.kill()
@@ -234,7 +234,7 @@ def test_ten_starts_and_ends_leave_nothing() -> None:
         with Cluster(Pinger, nodes=4, processes=2, seed=7) as cluster:
             cluster[0].note("here")
 
-    once()  # what a first use loads stays
+    once()  # warm-up: lazily loaded resources stay
 
     with leaving_nothing():
         for _ in range(10):
@@ -272,14 +272,14 @@ with Cluster(Pinger, nodes=2, seed=7) as cluster:
 
 @pytest.fixture
 def hears_ctrl_c() -> Iterator[None]:
-    # A shell that starts the tests in the background has them ignore it.
+    # Tests that a shell starts in the background inherit an ignored SIGINT.
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
     yield
     signal.signal(signal.SIGINT, before)
 
 
 def test_hosts_run_the_same_p2pkit_as_their_controller(tmp_path: Path) -> None:
-    # As where one is installed and a notebook imports another checkout.
+    # As when one copy is installed and a notebook imports another checkout.
     shutil.copytree(ROOT / "p2pkit", tmp_path / "p2pkit")
     code = f"""
 import sys

@@ -1,4 +1,4 @@
-"""Routers are alike in Linux and in virtual time, and coturn agrees with both."""
+"""NATs behave the same in Linux and in virtual time, and coturn agrees with both."""
 
 import json
 import shutil
@@ -121,7 +121,7 @@ def test_coturns_client_relays_all_messages_and_needs_the_password():
         assert relay.poll() is None
 
 
-@thorough  # it gives each test a second, which takes a quiet machine
+@thorough  # the client allows one second per probe, so it needs an idle machine
 @pytest.mark.skipif(not shutil.which("stun"), reason="apt install stun-client")
 def test_a_client_of_rfc_3489_finds_the_same_kinds(real):
     node = (
@@ -167,7 +167,7 @@ def test_a_hole_opens_from_inside_and_closes_in_silence(where):
         forgotten.say(public.address)
         remembered.say(public.address)
         cluster.wait_until(lambda _: public.heard() == 2)
-        cluster.advance(1.2)  # any longer changes nothing
+        cluster.advance(1.2)  # just past the 1 s timeout
 
         for i in (1, 2, 3):
             public.say((f"198.18.{i}.1", 6881))
@@ -180,7 +180,7 @@ def test_a_hole_opens_from_inside_and_closes_in_silence(where):
 def test_nodes_share_a_router_and_come_back_behind_it(where):
     routers = [Router("full-cone", [1, 2]), Router("symmetric", [3, 4])]
     with Cluster(Rumor, 5, 5, seed=7, routers=routers, **where) as cluster:
-        cluster.kill(4)  # on sockets its process
+        cluster.kill(4)  # on sockets, this kills its process
 
         cluster.restart(4)
 

@@ -1,4 +1,4 @@
-"""Searches on real sockets: the exact price of a flood, and what there is to find."""
+"""Searches on real sockets: the exact message count of a flood, and recall."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.sizes import large
 pytestmark = pytest.mark.timeout(180)  # 1,000 nodes start and link up
 
 FAR = {"grow": False, "max_ttl": 255, "max_links": 64, "search_s": 1.0}
-"""Keep to the links given, and let floods end where the network does."""
+"""Settings that keep the given links and let floods cover the whole network."""
 
 
 def linked(links: topologies.Links, processes: int, **settings: Any) -> Cluster:
@@ -68,13 +68,13 @@ def test_in_64_processes_a_flood_costs_its_exact_price(links: topologies.Links) 
 
 @pytest.fixture(scope="module", params=[200, large(1000)])
 def content(request: pytest.FixtureRequest) -> Content:
-    """Files with many copies and with few, at so many servents."""
+    """Popular and rare files, distributed over the servents."""
     return draw(request.param, files=40, budget=2 * request.param, seed=7)
 
 
 @pytest.fixture(scope="module")
 def crowd(content: Content) -> Iterator[Cluster]:
-    """Servents in four processes, linked at random, that share."""
+    """Randomly linked servents in four processes, sharing the content."""
     links = topologies.regular(content.nodes, 4, seed=7)
     with linked(links, processes=4, search_s=60.0) as cluster:
         for node, names in content.shared.items():

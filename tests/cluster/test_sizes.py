@@ -12,7 +12,7 @@ from tests.sizes import thorough
 
 
 def fails(cluster: Cluster, lookups: int) -> int:
-    """Look random keys up; return how many did not find k nodes."""
+    """Look up random keys; return how many lookups did not find k nodes."""
     rng = random.Random("7/calls")
     calls = [
         (rng.randrange(len(cluster)), "lookup", (rng.getrandbits(160),))

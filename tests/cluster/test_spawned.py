@@ -1,4 +1,4 @@
-"""Foreign programs: they start inside the cluster's network, and end with it."""
+"""External programs start inside the cluster's network and exit with the cluster."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.ordinary_user import OrdinaryUser
 
 SLEEP = ["sleep", "1000"]
 OURS = (signal.SIGINT, signal.SIGPIPE, signal.SIGXFSZ)
-"""Signals that hosts, or Python, ignore. Whoever starts the tests may ignore others."""
+"""Signals that hosts or Python ignore. The test runner may ignore others."""
 
 
 @pytest.fixture(
@@ -40,7 +40,7 @@ def python(code: str) -> list[str]:
 
 
 def offspring(pid: int) -> list[psutil.Process]:
-    """Return a program and what it has started, wherever that went."""
+    """Return a program and all its descendants, including daemonized ones."""
     keeper = psutil.Process(pid).parent()
     assert keeper is not None
     return keeper.children(recursive=True)
@@ -61,7 +61,7 @@ def test_a_program_has_the_environment_and_folder_that_it_is_given(
     cluster: Cluster, tmp_path: Path
 ) -> None:
     code = "import os; print(os.getcwd(), os.environ['WORD'], 'HOME' in os.environ)"
-    word = b"caf\xe9"  # as some systems have it: no UTF-8
+    word = b"caf\xe9"  # not valid UTF-8, as on some systems
 
     program = cluster.spawn(
         python(code.replace("os.environ['WORD']", "os.environb[b'WORD']")),
@@ -105,7 +105,7 @@ def test_an_unended_last_line_is_kept_once_however_often_its_end_is_read() -> No
     os.write(theirs, b"first\nlast")
     os.close(theirs)
 
-    written.drain()  # the program's end is told before the pipe's
+    written.drain()  # the exit is reported before the pipe's EOF
     written.read()
     written.close()
 
@@ -196,7 +196,7 @@ def test_a_program_holds_none_of_our_descriptors(cluster: Cluster) -> None:
         program = cluster.spawn(["ls", "/proc/self/fd"])
 
         assert program.wait(20) == 0
-        assert program.lines() == ["0", "1", "2", "3"]  # the last is of `ls` itself
+        assert program.lines() == ["0", "1", "2", "3"]  # the last is opened by `ls`
 
 
 @pytest.mark.parametrize(
@@ -241,7 +241,7 @@ def test_without_fork_a_foreign_program_is_refused() -> None:
 def test_a_closed_folder_on_the_path_is_not_blamed_for_a_missing_program(
     cluster: Cluster, tmp_path: Path
 ) -> None:
-    (closed := tmp_path / "closed").mkdir(mode=0)  # to all but root: see the next test
+    (closed := tmp_path / "closed").mkdir(mode=0)  # except to root: see the next test
 
     with pytest.raises(SpawnFailed, match="No such file on the PATH"):
         cluster.spawn(["no-such-program"], env={"PATH": str(closed)})

@@ -33,7 +33,7 @@ def packet(source, to, message=PING, **fields):
 
 
 def trap_in(cluster):
-    """Return a socket of ours at another port of the second node's host."""
+    """Return a test socket on another port of the second node's host."""
     trap = cluster.open_socket(socket.AF_INET, socket.SOCK_DGRAM)
     trap.bind((cluster.addresses[1][0], 0))
     trap.setblocking(False)
@@ -98,7 +98,7 @@ def test_no_packet_leaves_if_one_names_an_outsider_or_is_not_plain_udp(cluster):
         for one in forbidden:
             with pytest.raises(ForbiddenTarget):
                 cluster.forge([allowed, one])
-        cluster[0].ping(b)  # it is behind whatever was sent before
+        cluster[0].ping(b)  # queued behind anything sent before
 
         assert is_empty(trap)
     assert "GetPeers" not in cluster[1].counters.received

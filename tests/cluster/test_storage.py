@@ -21,7 +21,7 @@ from tests.sizes import large
     ("nodes", "k", "n", "round_s"), [(6, 2, 4, 0.3), large(64, 8, 16, 0.5)]
 )
 def test_a_third_is_killed_and_repair_stays_near_its_bound(nodes, k, n, round_s):
-    # A process that waits for a busy processor shall not be sent its slices twice.
+    # Long timeouts avoid resending slices to a process that is waiting for the CPU.
     settings = {"k": k, "n": n, "round_s": round_s, "resend_s": 2.0, "answer_s": 6.0}
     with Cluster(Storage, nodes, nodes, seed=7, progress="none", **settings) as cluster:
         values = experiments.fill(cluster.wait_ready(), 30, 100_000)

@@ -1,4 +1,4 @@
-"""Supernodes and the central index on real sockets: what virtual time has said."""
+"""Supernodes and the central index behave on real sockets as in virtual time."""
 
 from __future__ import annotations
 

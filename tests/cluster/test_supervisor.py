@@ -16,7 +16,7 @@ from tests.cluster.processes import gone, hosts_of, until
 
 @pytest.mark.skipif(not hasattr(signal, "SIGRTMIN"), reason="no realtime signals")
 def test_a_host_that_a_nameless_signal_ends_takes_no_other_along() -> None:
-    number = signal.SIGRTMIN + 6  # of the realtime signals two alone have names
+    number = signal.SIGRTMIN + 6  # only two realtime signals have names
     with Cluster(Pinger, nodes=3, processes=3, seed=7) as cluster:
         carrier = cluster.run.carrier
         calls = [
@@ -33,7 +33,7 @@ def test_a_host_that_a_nameless_signal_ends_takes_no_other_along() -> None:
 
 
 class Starter(Pinger):
-    """A node that starts a process and forgets it."""
+    """A node that starts a process and never waits for it."""
 
     def start(self) -> int:
         return subprocess.Popen(["setsid", "sleep", "1000"]).pid

@@ -1,4 +1,4 @@
-"""Membership among real processes: who dies is found, and nobody else is."""
+"""SWIM among real processes: failures are detected, without false positives."""
 
 from __future__ import annotations
 
@@ -61,13 +61,13 @@ def test_64_processes_agree_after_a_cut_a_catastrophe_and_a_restart() -> None:
         cluster.restart(1, keep_state=False)
         cluster.wait_until(agree, 40)
 
-        # Who has lost its state is asked about members that it does not know yet.
+        # A node that lost its state is asked about members that it does not know yet.
         strangers = {"claim of a stranger", "asked to ping a stranger"}
         assert set(cluster.counters.rejected) <= {*strangers, "answer nobody waits for"}
 
 
 def listed(cluster: Cluster) -> set[int]:
-    """Return how many others living members list as alive."""
+    """Return the distinct numbers of peers that live members list as alive."""
     alive = cluster.snapshot().alive
     return {sum(edge.kind == "member" for edge in node.edges) for node in alive}
 

@@ -1,4 +1,4 @@
-"""A cluster with a topology: every node joins through those it is linked to."""
+"""A cluster with a topology: every node joins through its neighbors in the graph."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ PAIRS = topologies.regular(12, 3, seed=7)
 
 
 class Linker(Pinger):
-    """Keeps those it is told of as its neighbors, and asks nobody."""
+    """A node that keeps its bootstrap contacts as neighbors and sends nothing."""
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
         self.known = dict.fromkeys(contacts, 0)

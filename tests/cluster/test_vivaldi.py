@@ -1,4 +1,4 @@
-"""Coordinates on real sockets: loopback is near, and every node finds that out."""
+"""Vivaldi on real sockets: every node learns that loopback latency is low."""
 
 import pytest
 
@@ -8,7 +8,7 @@ from p2pkit.protocols import Vivaldi
 
 NODES = 6
 NEAR_S = 0.5
-"""Far more than loopback takes on a busy machine, and far less than a node's claims."""
+"""Far above loopback latency on a busy machine, and far below what a node may claim."""
 
 
 @pytest.fixture

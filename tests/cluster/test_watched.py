@@ -1,4 +1,4 @@
-"""Windows, traffic, and what watching does not change."""
+"""Message windows and traffic counts; watching does not change a run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The same news in four ways: each bill adds up, and the flood's can be foretold."""
+"""Wire cost of four broadcast methods: ledgers balance, and flooding is exact."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Wireshark reads our captures, and names what is in them as scapy and our table do."""
+"""Wireshark reads our captures and decodes them as scapy and our table do."""
 
 from __future__ import annotations
 
@@ -32,14 +32,14 @@ METHODS = {
 
 
 SOURCES = ["ring", "tap"]
-"""Who writes the file: what the kernel saw, or what nodes noted themselves."""
+"""Capture sources: the kernel's ring, or the nodes' own taps."""
 
 
 @pytest.fixture(scope="module", params=SOURCES)
 def dht(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Packets:
-    """A capture of nodes of the DHT that do all that they can."""
+    """A capture of DHT nodes that use every request type."""
     if request.param == "ring":
         packet_socket().close()
     path = tmp_path_factory.mktemp("dht") / "dht.pcapng"
@@ -78,14 +78,14 @@ def search(
 
 
 def krpc_kind(kind: bytes, method: bytes | None) -> str:
-    """Return what the kit calls a message."""
+    """Return p2pkit's name for a KRPC message type."""
     if kind == b"q":
         return METHODS[method or b""]
     return "Reply" if kind == b"r" else "Error"
 
 
 def said_by_tshark(strings: list[str]) -> str:
-    """Return the kind of a message from its bencoded strings, in order of the wire."""
+    """Return the type of a message from its bencoded strings, in wire order."""
     kind = strings[-1].encode()
     method = strings[strings.index("q") + 1].encode() if kind == b"q" else None
     return krpc_kind(kind, method)
@@ -123,7 +123,7 @@ def test_tshark_and_scapy_agree_on_every_transaction(dht: Packets) -> None:
 def stacked(packets: Packets) -> list[GnutellaLayer]:
     """Return every message that scapy's session finds in a capture, in order.
 
-    What the kernel sent again, for its peer was slow to answer, is no new message.
+    TCP retransmissions, caused by a slow peer, are skipped.
     """
     session, found, seen = TCPSession(), [], set()
     for packet in packets[:]:

@@ -1,4 +1,4 @@
-"""A protocol that goes wherever it is told, and an attacker that tells it."""
+"""A protocol that contacts any address on request, and an attacker that uses it."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class Go(Message, frozen=True):
 
 
 class Errand:
-    """An honest node, and far too obliging."""
+    """An honest node that contacts any address that a peer names."""
 
     codec: ClassVar[MsgpackCodec] = MsgpackCodec(Go)
     carrier: ClassVar[str] = "both"
@@ -54,15 +54,15 @@ class Errand:
         self.ctx.connect(to)
 
     def send_away(self, whom: Address, where: Address) -> None:
-        """Tell another node to try the same."""
+        """Ask another node to contact an address."""
         self.ctx.send(whom, Go(*where))
 
     def heard_from(self, host: str) -> int:
-        """Return how many messages came from a host, both ways together."""
+        """Return the number of datagrams and stream messages from a host."""
         return self.heard.count(host)
 
     def closed_streams(self) -> list[Address]:
-        """Return which streams are gone, or never came to be."""
+        """Return the addresses of streams that closed or failed to connect."""
         return self.closed
 
     def on_connected(self, peer: Address) -> None:
@@ -98,6 +98,6 @@ class Errand:
 
 
 class Trespasser(Errand):
-    """The same, and says that it attacks."""
+    """An `Errand` that is marked as an attacker."""
 
     is_attacker: ClassVar[bool] = True

@@ -1,4 +1,4 @@
-"""One bench for both drivers: the same verbs over virtual time and over sockets."""
+"""A test bench with the same methods for both drivers: virtual time and sockets."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class VirtualBench:
         return self.driver.run(operation, limit_s)
 
     def turn(self):
-        """Let everything happen that is due at once."""
+        """Run briefly, so that everything that is due now happens."""
         self.driver.advance(0.05)
 
     def close(self):

@@ -1,4 +1,4 @@
-"""Two small protocols that the contract is examined with."""
+"""Two small protocols for the driver contract tests."""
 
 from __future__ import annotations
 
@@ -12,20 +12,20 @@ from p2pkit.core import (
 
 
 class Say(Message, frozen=True):
-    """Something said."""
+    """A numbered test message."""
 
     number: int
     text: bytes = b""
 
 
 class Reply(Message, frozen=True):
-    """What is answered to it."""
+    """The reply to a `Say`."""
 
     number: int
 
 
 class Speaker:
-    """Keeps what it hears, and answers numbers below zero."""
+    """Records received messages; negative numbers trigger a reply or an error."""
 
     codec = MsgpackCodec(Say, Reply, max_bytes=1200)
     carrier = "datagram"
@@ -47,7 +47,7 @@ class Speaker:
         self.ctx.send(to, Say(number, text))
 
     def ask(self, to):
-        """Send a question; ends when its answer comes."""
+        """Send a request; the operation completes when the reply arrives."""
         self.operation = Operation("ask")
         self.ctx.send(to, Say(-1))
         return self.operation
@@ -91,7 +91,7 @@ class Speaker:
 
 
 class Talker(Speaker):
-    """The same on streams."""
+    """A `Speaker` that uses streams."""
 
     codec = MsgpackCodec(Say, Reply, max_bytes=200_000)
     carrier = "stream"
@@ -122,7 +122,7 @@ class Talker(Speaker):
 
 
 class SpeakerOfBoth(Speaker):
-    """Datagrams on a node that has streams as well."""
+    """A `Speaker` that uses datagrams on a node that also has streams."""
 
     carrier = "both"
 
@@ -133,7 +133,7 @@ class SpeakerOfBoth(Speaker):
 
 
 class TalkerOfBoth(Talker):
-    """Streams on a node that has datagrams as well."""
+    """A `Talker` that uses streams on a node that also has datagrams."""
 
     carrier = "both"
 

@@ -1,4 +1,4 @@
-"""What both drivers owe a protocol that has datagrams and streams at one address."""
+"""Driver contract for protocols with datagrams and streams on one address."""
 
 import socket
 
@@ -9,7 +9,7 @@ from tests.contract.protocols import Say, SpeakerOfBoth, Talker, TalkerOfBoth
 
 
 class Two(TalkerOfBoth):
-    """Keeps apart what came as a datagram and what came on a stream."""
+    """A node that records datagrams and stream messages separately."""
 
     def __init__(self, ctx, config):
         super().__init__(ctx, config)
@@ -64,7 +64,7 @@ def test_a_crash_on_a_stream_ends_the_whole_node(bench, joined):
     one.protocol.say(two.me.address, -3)
 
     assert bench.until(lambda: two.state == "dead")
-    again = bench.add("n02", Two, two.me.address)  # both halves are free again
+    again = bench.add("n02", Two, two.me.address)  # both ports are free again
     one.protocol.drop(again.me.address, 5)
     assert bench.until(lambda: again.protocol.datagrams)
     again.protocol.connect(one.me.address)

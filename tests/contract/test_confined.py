@@ -1,4 +1,4 @@
-"""What both drivers owe everybody else once attackers are let in."""
+"""Driver contract for confinement: with attackers present, no traffic leaves."""
 
 import pytest
 
@@ -11,11 +11,11 @@ from tests.contract.protocols import Say, Speaker, SpeakerOfBoth, Talker, Talker
 on_sockets_alone = pytest.mark.parametrize(
     "bench", [pytest.param(SocketBench, id="net")], indirect=True
 )
-"""For what virtual time does not have: somebody outside."""
+"""For tests that need an outside peer, which virtual time does not have."""
 
 
 class Villain(Speaker):
-    """Says that it attacks."""
+    """A `Speaker` that is marked as an attacker."""
 
     is_attacker = True
 

@@ -1,4 +1,4 @@
-"""What both drivers owe a protocol on datagrams."""
+"""Driver contract for datagram protocols."""
 
 import pytest
 
@@ -14,7 +14,7 @@ from tests.contract.protocols import Reply, Say, Speaker, SpeakerOfBoth
 
 @pytest.fixture(params=[Speaker, SpeakerOfBoth], ids=["alone", "both"])
 def speaker(request):
-    """The protocol on this carrier alone, and on both."""
+    """The protocol with datagrams only, and with streams as well."""
     return request.param
 
 
@@ -110,7 +110,7 @@ def test_what_is_longer_than_any_datagram_is_dropped_by_its_reason(bench, pair):
 
 
 class Babbler(Speaker):
-    """Says what nobody understands."""
+    """A node that sends raw bytes that no peer can decode."""
 
     class codec:
         max_bytes = 1200

@@ -1,4 +1,4 @@
-"""Both drivers obey a fault plan, and a change holds from the next packet."""
+"""Both drivers apply a fault plan, and a change takes effect from the next packet."""
 
 import pytest
 
@@ -16,7 +16,7 @@ from p2pkit.faults import (
 from tests.contract.protocols import Speaker
 
 MANY = 500
-"""Datagrams behind a rate; five standard deviations at odds 0.3 are 51."""
+"""Sample size for rates; at probability 0.3, five standard deviations are 51."""
 
 
 @pytest.fixture
