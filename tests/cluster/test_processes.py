@@ -349,7 +349,7 @@ def test_a_port_taken_everywhere_is_said() -> None:
 
 
 class NoHosts(SpawnLauncher):
-    """Hosts end before they are ready, as with too few descriptors."""
+    """A launcher whose hosts exit during start-up, as with too few descriptors."""
 
     def _spawn(self, identity: str) -> subprocess.Popen[bytes]:
         with self._log.open("ab") as log:
