@@ -22,7 +22,7 @@ class First(Kademlia):
 
 @pytest.fixture
 def folder(tmp_path, monkeypatch):
-    """A working directory whose modules are forgotten afterwards."""
+    """Provide a temporary working directory and unload its modules afterwards."""
     monkeypatch.setattr(sys, "path", list(sys.path))
     monkeypatch.chdir(tmp_path)
     yield tmp_path

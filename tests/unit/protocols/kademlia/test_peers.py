@@ -1,4 +1,4 @@
-"""Who gets into the table: those that answered us, and nobody else."""
+"""Routing table admission: only peers that have replied to us are added."""
 
 import random
 
@@ -106,7 +106,7 @@ def test_a_stranger_for_whom_there_is_no_room_is_not_pinged(one):
     assert (one.ctx.sent, len(one.known())) == ([], 16)
 
 
-# Pitfall: the head of a bucket is pinged again and again.
+# Pitfall: the head of a bucket is pinged repeatedly.
 def test_one_check_of_an_old_contact_is_under_way_per_bucket(one):
     one.know(*peers(range(1, 9)), peer(OWN + 1))
     one.ctx.now_s = 1000.0  # all have been silent for more than 15 minutes
@@ -141,7 +141,7 @@ def test_a_contact_heard_from_lately_is_not_checked_for_a_newcomer(one):
     assert one.ctx.sent == []
 
 
-# Pitfall: check, wait, act: many at once overfill a bucket.
+# Pitfall: concurrent check-then-act sequences overfill a bucket.
 def test_many_answers_at_once_never_overfill_a_bucket(one):
     crowd = peers(range(1, 40))
     for contact in crowd:
@@ -179,7 +179,7 @@ def test_a_refusal_proves_that_a_contact_is_there(one):
     assert [c.id for c in one.table.closest(5, 8)] == [5]
 
 
-# Pitfall: an answer that cannot be read is no answer, so the question goes out again.
+# Pitfall: an unparsable error is treated as a lost reply, so the query is resent.
 @pytest.mark.parametrize(
     "error", [b"i201e", b"le", b"li201ee", b"l4:ohhhe", b"d4:codei201ee", b"2:no"]
 )
@@ -234,7 +234,7 @@ def test_with_bep_42_enforced_a_local_misfit_stays_out_and_is_not_even_pinged(
     assert one.ctx.take_all() == []
 
 
-# Pitfall: the replacement cache grows, and lets in who never answered.
+# Pitfall: the replacement cache is unbounded and admits peers that never replied.
 def test_however_many_answer_the_replacements_are_bounded_and_have_answered(one):
     one.know(*peers(range(1, 9)), peer(OWN + 1))
 

@@ -1,7 +1,7 @@
-"""Example packets as published: BEP 5 to the byte, and what BEP 43 and 51 show.
+"""The example packets of BEP 5, byte for byte, and the fields of BEP 43 and 51.
 
-Origin: the BEPs at bittorrent.org, in the public domain. BEP 5 shortens its contacts to
-nine bytes; here they stand in full.
+Source: the BEPs at bittorrent.org, in the public domain. BEP 5 abbreviates its contacts
+to nine bytes; here they are written in full.
 """
 
 import pytest
@@ -71,7 +71,7 @@ def test_an_example_packet_of_bep_5_is_read_and_written_to_the_byte(packet, mess
 
 
 def test_an_announcement_without_implied_port_is_read():
-    # As BEP 5's prose spells it in full: its bencoded line lost the field.
+    # Follows BEP 5's prose example, whose bencoded form omits the field.
     packet = (
         b"d1:ad2:id20:abcdefghij01234567899:info_hash20:mnopqrstuvwxyz123456"
         b"4:porti6881e5:token8:aoeusnthe1:q13:announce_peer1:t2:aa1:y1:qe"

@@ -1,4 +1,4 @@
-"""Keeping values: the clocks of publisher, holder and expiry; newcomers; torrents."""
+"""Replication: republishing, expiry, handoff to new nodes, and torrent announces."""
 
 import pytest
 
@@ -21,7 +21,7 @@ def one(recorders):
 
 
 def answer_gets(one, contact, token=b"token123", **fields):
-    """Answer every get under way to `contact`."""
+    """Answer every pending get that was sent to `contact`."""
     gets = one.ctx.take_all(m.Get)
     one.ctx.sent += [(to, query) for to, query in gets if to != contact.address]
     for to, query in gets:
@@ -92,7 +92,7 @@ def test_a_new_version_gets_the_number_after_the_one_that_is_there(one):
     one.silence()
 
 
-# Pitfall: values cached along the path without a shortened life spread everywhere.
+# Pitfall: values cached along the path without a shorter expiry spread everywhere.
 def test_a_value_that_passes_through_us_is_not_cached(one):
     one.know(NEAR)
     operation = one.node.get(VALUE.target)
@@ -104,7 +104,7 @@ def test_a_value_that_passes_through_us_is_not_cached(one):
     assert one.ctx.sent == []
 
 
-# Pitfall: keys for newcomers computed from another hash than the keys are stored by.
+# Pitfall: keys to hand to a new node are computed with a different hash than storage.
 def test_a_newcomer_among_the_k_nearest_is_given_the_item_with_its_age(one):
     one.node.storage.add_item(VALUE, 0, 0.0)
     one.ctx.now_s = 1000.0
@@ -144,7 +144,7 @@ def test_a_newcomer_beyond_the_k_nearest_is_given_nothing(recorders):
     one.node.stop()
 
 
-# Pitfall: holders that pass items on reset their clocks, so nothing ever expires.
+# Pitfall: holders reset an item's age when they replicate it, so nothing ever expires.
 def test_an_hourly_copy_carries_the_age_and_a_publishers_put_does_not(one):
     one.node.storage.add_item(VALUE, 0, 0.0)
     one.know(NEAR)
@@ -159,7 +159,7 @@ def test_an_hourly_copy_carries_the_age_and_a_publishers_put_does_not(one):
 
 
 def hourly_ages(one, hours):
-    """Let hours pass at a node whose one contact keeps nothing; return ages put."""
+    """Run for `hours` with one contact that stores nothing; return each put's age."""
     ages = []
     for _ in range(hours * 3600):
         one.ctx.advance(1)
@@ -227,7 +227,7 @@ def test_an_announcement_reaches_the_k_nearest_with_their_tokens(one):
     one.reply(NEAR, announced)
 
     assert (to, announced.port, announced.token) == (NEAR.address, 7000, b"tok")
-    assert operation.result == 2  # it and we ourselves
+    assert operation.result == 2  # the peer and this node
 
 
 def test_peers_of_a_torrent_are_collected_from_all_that_answer(one):

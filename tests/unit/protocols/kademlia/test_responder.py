@@ -1,4 +1,4 @@
-"""What a node answers to whoever asks."""
+"""A Kademlia node's replies to incoming queries."""
 
 import random
 
@@ -21,7 +21,7 @@ def one(recorders):
 
 
 def refused(one, sender, kind, *fields, **named):
-    """Send a query that breaks a rule; return the error that comes back."""
+    """Send an invalid query and return the code of the error reply."""
     with pytest.raises(RemoteProtocolError) as caught:
         one.hear(sender.address, kind(b"aa", sender.id, True, *fields, **named))
     to, error = one.ctx.take(m.Error)
@@ -40,7 +40,7 @@ def test_a_ping_is_answered_with_our_id_and_its_transaction_id(one):
     assert answer == m.Reply(b"aa", OWN)
 
 
-# Pitfall: bucket by bucket up to k instead of the nearest of all.
+# Pitfall: collecting k contacts bucket by bucket instead of the k closest overall.
 def test_find_node_names_the_k_nearest_contacts_nearest_first(one):
     rng = random.Random(7)
     one.know(*peers(rng.getrandbits(160) for _ in range(200)))
@@ -51,7 +51,7 @@ def test_find_node_names_the_k_nearest_contacts_nearest_first(one):
         assert [contact.id for contact in named] == k_closest(known, target, 8)
 
 
-# Pitfall: the asker is told about itself, and we name ourselves.
+# Pitfall: the reply includes the requester or the responder itself.
 def test_neither_the_asker_nor_we_are_named(one):
     one.know(*peers(range(1, 9)), peer(OWN + 1, 600))
 
@@ -60,7 +60,7 @@ def test_neither_the_asker_nor_we_are_named(one):
     assert sorted(c.id for c in named) == [2, 3, 4, 5, 6, 7, 8, OWN + 1]
 
 
-# Pitfall: peers that do not answer are named as the closest.
+# Pitfall: unresponsive peers are returned as the closest.
 def test_a_contact_that_let_a_request_fail_is_not_named_until_it_answers(one):
     one.know(peer(1), peer(2))
     one.table.missed(2)

@@ -1,4 +1,4 @@
-"""Long answers go to addresses that have proved themselves, and to no victim."""
+"""Amplification defense: long replies are sent only to validated addresses."""
 
 from contextlib import suppress
 
@@ -26,7 +26,7 @@ def query(kind, *fields, read_only=False):
 
 
 def ask(one, message):
-    """Have a query come from the victim's address; return what goes back."""
+    """Deliver a query from the victim's address and return the messages sent back."""
     one.hear(VICTIM.address, message)
     sent = one.ctx.take_all()
     assert {to for to, _ in sent} <= {VICTIM.address}

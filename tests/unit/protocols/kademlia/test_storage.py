@@ -1,4 +1,4 @@
-"""What a node keeps for others: bounded, expiring, never downgraded."""
+"""A node's storage is bounded, expires entries, and never downgrades an item."""
 
 import pytest
 
@@ -38,7 +38,7 @@ def test_an_item_that_comes_with_an_age_expires_that_much_sooner(storage):
     assert storage.item(item(b"a").target, 300.0) is None
 
 
-# Pitfall: whoever passes an item on resets its clock, so nothing ever expires.
+# Pitfall: replicating an item resets its age, so nothing ever expires.
 def test_a_copy_passed_on_does_not_renew_the_publishers_clock(storage):
     storage.add_item(item(b"a"), 0, now=0.0)
     storage.add_item(item(b"a"), 3600, now=3600.0)

@@ -1,4 +1,4 @@
-"""The routing table: which bucket, when it splits, whom it names."""
+"""The routing table: bucket ranges, splitting, and finding the closest contacts."""
 
 import random
 from itertools import pairwise
@@ -58,8 +58,8 @@ def test_every_contact_sits_in_the_bucket_of_its_shared_bits():
             assert min(prefix_length(OWN, node_id), last) == index
 
 
-# Pitfall: the depth of a split taken from the nodes that are there instead of from
-# the bucket's range: ids that all share a prefix then split the wrong way.
+# Pitfall: if a split's depth comes from the stored ids rather than the bucket's range,
+# ids that all share a prefix split the wrong way.
 def test_ids_that_share_a_long_prefix_with_us_split_down_to_where_they_differ():
     near = [OWN ^ (1 << bit) for bit in range(20)]
 
@@ -78,7 +78,7 @@ def test_ids_that_share_a_long_prefix_far_from_us_never_split_their_bucket():
     assert [entry.contact.id for entry in table] == far[:8]
 
 
-# Pitfall: never splitting, or splitting everything, as a flag is always the same.
+# Pitfall: a flag that never changes makes buckets split either never or always.
 @pytest.mark.parametrize(("n", "expected"), [(256, 47), (1024, 63), (4096, 79)])
 def test_a_table_that_heard_everybody_has_k_log2_of_n_over_k_contacts(n, expected):
     # 20 seeds; their mean is within 10 % of the size that independent runs gave.

@@ -1,4 +1,4 @@
-"""Write tokens: for whom, and for how long."""
+"""Write tokens are bound to one host and expire."""
 
 import random
 

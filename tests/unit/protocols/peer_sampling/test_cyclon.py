@@ -1,4 +1,4 @@
-"""One Cyclon node, with the test as everybody else."""
+"""One Cyclon node, with the test acting as all of its peers."""
 
 import pytest
 

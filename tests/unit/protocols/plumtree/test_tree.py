@@ -1,4 +1,4 @@
-"""One Plumtree node, with the test as its neighbors: what goes where."""
+"""One Plumtree node, with the test as its neighbors: eager push, prune and graft."""
 
 import pytest
 

@@ -12,7 +12,7 @@ BAD = bytes(16)
 
 
 class Bench(OneStreamNode):
-    """A node subscribed to a topic, with so many neighbors that are, too."""
+    """A node and `peers` neighbors, all subscribed to one topic."""
 
     def __init__(self, peers=3, **settings):
         super().__init__(Gossipsub, lambda **n: StreamRecorder(**n), **settings)

@@ -1,4 +1,4 @@
-"""Scores: each part against the formula of the specification, by hand."""
+"""Each peer score component, checked by hand against the specification's formula."""
 
 import pytest
 
@@ -96,7 +96,7 @@ def test_p7_is_the_square_of_misdeeds_beyond_those_overlooked():
     assert bench.node.score(PEER) == -(3.0**2)
 
 
-# The specification's example: 120 fades to 116.4 in one step of 0.97.
+# The specification's example: 120 decays to 116.4 in one step of 0.97.
 def test_counters_fade_by_their_factor_and_small_ones_become_zero():
     bench = bench_with(first=1.0, first_cap=200.0, decay=0.97)
     for number in range(120):

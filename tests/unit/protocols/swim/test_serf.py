@@ -28,7 +28,7 @@ RECORDED = {
         "65a776697369746f72a754696d656f7574ce3b9aca00"
     ),
 }
-"""What an agent of serf 0.9.4 said that is called visitor."""
+"""Messages recorded from a serf 0.9.4 agent named visitor."""
 
 
 def recorded(name):
@@ -55,13 +55,13 @@ def query(asker, filters=None, number=7):
 
 
 def passed_on(member):
-    """Return what members were told beyond membership in the next seconds."""
+    """Advance three seconds and return the serf payloads that were gossiped."""
     member.ctx.advance(3.0)
     return {one.payload for _, one in member.said(m.User)}
 
 
 def said_to(member, to):
-    """Return the answers that went to an address."""
+    """Return the query responses that were sent to an address."""
     found = [w.unpack(one.payload) for where, one in member.said(m.User) if where == to]
     return [(one.flags, bytes(one.payload)[1:]) for one in found]
 

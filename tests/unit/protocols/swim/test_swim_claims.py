@@ -1,4 +1,4 @@
-"""What claims change at whoever hears them, and what they cannot."""
+"""How alive, suspect and dead messages change the receiver's member list."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def one():
 
 
 def put(one: OneMember, name: str, state: State) -> None:
-    """Have the node believe this of m1, at incarnation 1."""
+    """Put the named member into the given state, at incarnation 1."""
     member = one.node.members.by_name[name]
     if state is State.SUSPECT:
         one.hear(at(2), m.Suspect(1, name, "m2"))
@@ -196,7 +196,7 @@ def test_a_goodbye_counts_when_others_missed_the_member_first(one, heard_s):
 
 
 def test_a_forged_goodbye_harms_nobody(one):
-    one.hear(at(1), m.Dead(1, "m1", "m1"))  # its address, and another's hand
+    one.hear(at(1), m.Dead(1, "m1", "m1"))  # spoofed source address
 
     one.hear(at(1), one.alive("m1", 2))
     one.ctx.advance(60.0)

@@ -1,4 +1,4 @@
-"""Probes: who is asked, what an answer is, and when somebody is suspected."""
+"""SWIM's failure detector: direct and indirect probes, acks and suspicion."""
 
 from __future__ import annotations
 
@@ -125,14 +125,14 @@ def test_a_ping_for_another_name_is_not_answered():
 
 
 def test_a_stranger_is_answered_without_our_claims_and_met_over_a_stream():
-    one = started("m1")  # what we know of m1 waits to be told
+    one = started("m1")  # an update about m1 is queued for gossip
     assert len(one.node.gossip.queue)
 
     one.hear(STRANGER, m.Ping(7, ME))
     one.hear(STRANGER, m.Ping(8, ME))
 
     assert [w for _, w in one.ctx.take_all()] == [m.Ack(7), m.Ack(8)]
-    assert one.ctx.connected == [STRANGER]  # once a period, however often it asks
+    assert one.ctx.connected == [STRANGER]  # one dial per period, however many pings
 
 
 def test_a_helper_relays_the_answer():
@@ -188,7 +188,7 @@ def test_a_slow_node_probes_more_rarely_and_a_healthy_helper_clears_it():
     for helper in helpers:
         one.hear(helper, m.Nack(ping))
     one.ctx.advance(0.5)
-    assert one.node.health.score == 0  # the helpers heard us: it is not our fault
+    assert one.node.health.score == 0  # the helpers replied, so this node is healthy
 
     one.ctx.advance(20.0)
 

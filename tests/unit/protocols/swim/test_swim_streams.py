@@ -1,4 +1,4 @@
-"""Tables over streams: who sends first, what is merged, and what has a bound."""
+"""SWIM's push-pull state sync over streams: message order, merging and limits."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The memberlist wire: what serf sent, what we send, and what nobody may send."""
+"""memberlist's wire format: recorded serf packets, our encoding, invalid input."""
 
 from __future__ import annotations
 
@@ -231,7 +231,7 @@ def test_what_no_stream_carries_has_its_reason(data, reason):
 
 
 class Counted(bytearray):
-    """A buffer that counts what is read of it, byte by byte."""
+    """A buffer that counts its reads."""
 
     reads = 0
 

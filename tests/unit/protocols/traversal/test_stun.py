@@ -1,4 +1,4 @@
-"""The wire of STUN against the vectors of RFC 5769, and against damage."""
+"""STUN's wire format, tested with RFC 5769's vectors and corrupted input."""
 
 from contextlib import suppress
 
