@@ -1,4 +1,4 @@
-"""One node and a `Recorder`: a message that no test read fails in tear-down."""
+"""The `Recorder` fixture: a sent message that the test did not read fails it."""
 
 import pytest
 

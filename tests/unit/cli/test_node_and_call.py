@@ -141,7 +141,7 @@ def test_a_reader_that_leaves_ends_the_node(start_node):
     other = start_node("--bootstrap", node.listen)
     other.wait_for("joined")
 
-    # Whatever it does next, it ends without a traceback.
+    # However it exits, it must not print a traceback.
     node.child.send_signal(signal.SIGTERM)
     try:
         status = node.child.wait(10)

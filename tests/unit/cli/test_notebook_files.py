@@ -1,4 +1,4 @@
-"""A live view without its kernel is a picture; whatever else is in a cell stays."""
+"""A live view without its kernel becomes a static picture; other outputs are kept."""
 
 import copy
 
@@ -31,7 +31,7 @@ def test_a_view_stays_while_its_kernel_runs_and_its_still_is_renewed(tmp_path):
 
 
 def test_a_view_whose_kernel_is_gone_is_its_last_picture(tmp_path):
-    notebook = book(output([VIEW]))  # as files have it: a list of lines
+    notebook = book(output([VIEW]))  # as stored in files: a list of lines
 
     keep_pictures(notebook, tmp_path, {"42"})
 

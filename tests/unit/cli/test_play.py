@@ -1,4 +1,4 @@
-"""`p2pkit play`: a player seeks in a file that the swarm still fetches."""
+"""`p2pkit play`: a player can seek in a file that is still downloading."""
 
 import json
 import random

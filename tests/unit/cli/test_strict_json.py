@@ -1,4 +1,4 @@
-"""What the commands print is JSON, which has no Infinity and no NaN."""
+"""Commands print strict JSON, which has no Infinity or NaN."""
 
 from math import inf, nan
 

@@ -1,4 +1,4 @@
-"""`p2pkit test` runs the trials of a file, and shows the shortest way to break one."""
+"""`p2pkit test` runs the trials in a file and shows a minimal failing case."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_trials_that_hold_are_said_to(tmp_path, capsys):
 
 
 def test_a_trial_that_fails_is_shown_with_its_only_step(tmp_path, capsys, monkeypatch):
-    monkeypatch.chdir(tmp_path)  # where its page goes
+    monkeypatch.chdir(tmp_path)  # the report is written here
 
     with pytest.raises(SystemExit):
         run_trials(written(tmp_path, "assert word.number < 4"), 3, "trial")

@@ -1,4 +1,4 @@
-"""Feeds: each reader at its own speed, bounded, and every message told or counted."""
+"""Feeds are bounded, paced per reader, and deliver or count every message."""
 
 import threading
 import time

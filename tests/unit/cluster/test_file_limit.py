@@ -1,4 +1,4 @@
-"""Host processes may have as many open files as the system really grants."""
+"""Host processes raise their open file limit as far as the system allows."""
 
 import resource
 
@@ -13,7 +13,7 @@ from p2pkit.cluster.processes.supervisor import raise_file_limit
 def test_what_is_offered_and_refused_is_asked_for_in_smaller_steps(
     monkeypatch, granted, expected
 ):
-    """As on macOS, which offers "unlimited" and then refuses it."""
+    """Simulate macOS, which reports "unlimited" and then rejects that value."""
     limits = [256, 1 << 20]
 
     def setrlimit(_, asked):

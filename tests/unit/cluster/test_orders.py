@@ -1,4 +1,4 @@
-"""Answers find the order that they belong to, and descriptors their answer."""
+"""Replies are matched to their requests, and file descriptors to their replies."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from p2pkit.core import ControlLost
 
 
 class Far:
-    """The supervisor's end, played by the test."""
+    """A fake supervisor at the other end of the control socket."""
 
     def __init__(self, control: socket.socket) -> None:
         self.control = control
@@ -59,7 +59,7 @@ def test_descriptors_come_with_their_own_answer(ends: tuple[Orders, Far]) -> Non
 
         left = list(pipes)
         sent = [[left.pop() for _ in range(size)] for size in sizes]
-        for number, files in enumerate(sent):  # all of it before anything is heard
+        for number, files in enumerate(sent):  # send all before reading any
             far.answer(files, number=number, filler="x" * 3_000)
         answers = hear_all(orders, futures)
 

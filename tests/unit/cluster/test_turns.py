@@ -1,4 +1,4 @@
-"""Turns: one thread at a time, in order of asking, and others get in between."""
+"""`Turns` is a fair, reentrant lock whose holder can yield to waiting threads."""
 
 import threading
 

@@ -1,4 +1,4 @@
-"""Addresses as people write them."""
+"""Parsing and formatting addresses."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What carries news to many: ids that bind, memories that are bounded."""
+"""Broadcast helpers: content-derived message ids and bounded caches."""
 
 import pytest
 
@@ -17,7 +17,7 @@ def test_an_id_binds_topic_nonce_and_payload_and_where_each_ends():
     assert {len(one) for one in ids} == {16}
 
 
-# Pinned, for nodes of two versions have to agree.
+# Pinned, because nodes of different versions must agree.
 def test_the_id_of_a_known_message_stays_what_it_was():
     number = message_id("news", bytes(8), b"hello")
 

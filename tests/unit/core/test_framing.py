@@ -1,4 +1,4 @@
-"""Framing: a stream cut into messages, however it arrives."""
+"""Framing splits a stream into messages, regardless of how the bytes arrive."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Links: streams by the address that a peer listens at, whoever opened them."""
+"""`Links` keys streams by the peer's listening address, whichever side dialed."""
 
 import pytest
 
@@ -160,7 +160,7 @@ def test_what_we_close_ourselves_is_not_reported(bench):
     assert PEER not in bench.links
 
 
-# Drivers take a stream for there until its closing is over, and would not dial again.
+# Drivers treat a stream as open until it has finished closing, and would not redial.
 def test_a_link_that_is_wanted_again_while_it_closes_is_dialed_when_it_is_gone(bench):
     bench.links.open(PEER)
     bench.links.on_connected(PEER)

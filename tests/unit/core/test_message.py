@@ -1,4 +1,4 @@
-"""The codec for protocols without a wire format of their own."""
+"""The MessagePack codec, for protocols that define no wire format."""
 
 import msgspec
 import pytest

@@ -1,4 +1,4 @@
-"""Operations end once, and tell."""
+"""An operation completes once and then notifies its callbacks."""
 
 import pytest
 

@@ -12,7 +12,7 @@ class Ask(Message, frozen=True):
 
 
 class Heard:
-    """What an asker was told, in order."""
+    """Records the callbacks of a request, in order."""
 
     def __init__(self):
         self.said = []
@@ -101,7 +101,7 @@ def test_a_late_reply_counts_until_the_deadline(ctx, requests):
     assert heard.said == ["slow", "late"]
 
 
-# Pitfall: no deadline for each request, so that one mute peer hangs the asker.
+# Pitfall: without a per-request deadline, one unresponsive peer blocks the caller.
 def test_a_mute_peer_fails_at_the_deadline_and_is_asked_no_more(ctx, requests):
     heard = ask(requests)
 

@@ -1,4 +1,4 @@
-"""The one place that says where attackers and crafted packets may go."""
+"""The allowlist of addresses that attackers and crafted packets may target."""
 
 import pickle
 
@@ -11,7 +11,7 @@ NODE = ("127.1.0.1", 6881)
 
 
 class Disguised(str):
-    """A host that claims to be equal to another."""
+    """A host string that compares equal to any other."""
 
     __slots__ = ()
 

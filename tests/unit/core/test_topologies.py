@@ -72,7 +72,7 @@ def test_erdos_renyi_links_each_pair_as_often_as_any_other():
     )
 
     assert set(found) == set(topologies.complete(6))
-    # 600 of each pair; 0.3 * 0.7 * 2000 gives a deviation of 20, and five are allowed.
+    # Mean 600 per pair; variance 0.3 * 0.7 * 2000, so sigma is 20; allow five sigma.
     assert all(abs(count - 600) < 102 for count in found.values())
 
 

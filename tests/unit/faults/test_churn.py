@@ -1,4 +1,4 @@
-"""Churn as data: order, means, and the same changes for the same seed."""
+"""Churn models: event order, mean durations, and determinism."""
 
 import random
 from itertools import pairwise

@@ -27,7 +27,7 @@ def test_odds_are_kept(name):
         "reordering": lambda v: v.deliveries == (pytest.approx(0.06),),
         "corruption": lambda v: v.corrupt,
     }[name]
-    # Five standard deviations of 2,000 draws at odds 0.2 are 89.
+    # Five standard deviations of 2,000 draws at probability 0.2 are 89.
     assert abs(sum(map(struck, verdicts)) - 400) < 90
 
 
@@ -42,7 +42,7 @@ def test_streams_lose_nothing_and_wait_instead():
 
     assert all(len(v.deliveries) == 1 and not v.corrupt for v in verdicts)
     waited = sum(v.deliveries[0] >= 0.2 for v in verdicts)
-    # Not passed at once: 1 - 0.7 * 0.9 = 0.37; five deviations are 108 of 2,000.
+    # Share delayed: 1 - 0.7 * 0.9 = 0.37; five standard deviations are 108 of 2,000.
     assert abs(waited - 740) < 108
 
 

@@ -1,4 +1,4 @@
-"""A router's table is bounded, and never at the cost of a live flow."""
+"""A NAT table is bounded, but never evicts an active flow."""
 
 from random import Random
 

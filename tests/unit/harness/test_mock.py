@@ -1,4 +1,4 @@
-"""A check can play everybody whom one node meets."""
+"""`OneNode` tests a single node against mock neighbors."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.echoing import SPEC, Echo, EchoConfig, Ping, Pong
 
 
 class Ticking(Echo):
-    """Pings a random peer now and then."""
+    """Pings a random peer periodically."""
 
     def bootstrap(self, contacts: Any) -> None:
         super().bootstrap(contacts)

@@ -1,4 +1,4 @@
-"""A scenario says which ids its nodes have, wherever they run."""
+"""A scenario can set the ids of its nodes."""
 
 from __future__ import annotations
 
@@ -10,20 +10,20 @@ from p2pkit.harness import LocalSubject, OneNode, ProtocolSpec, Scenario, play_w
 
 
 class Hello(Message, frozen=True):
-    """What nobody says here."""
+    """A placeholder message that is never sent."""
 
 
 class Named:
-    """A node that tells its id."""
+    """A node that returns its id."""
 
     def __init__(self, ctx: Context, config: Settings) -> None:
         self.ctx = ctx
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
-        """Know nobody."""
+        """Ignore the contacts."""
 
     def receive(self, sender: Address, message: Hello) -> None:
-        """Hear nothing."""
+        """Ignore the message."""
 
     def who(self) -> int:
         """Return the id."""

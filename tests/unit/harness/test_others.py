@@ -1,4 +1,4 @@
-"""A scenario says where nodes are, and who runs something else."""
+"""A scenario can set node addresses, and run other classes on some nodes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A scenario runs as it says, is cut short where it must be, and is judged whole."""
+"""Running scenarios: steps, faults, limits on runaway nodes, and determinism."""
 
 from __future__ import annotations
 
@@ -117,7 +117,7 @@ def test_argument_can_stand_for_an_address() -> None:
 
 
 class Storm(Echo):
-    """Answers a Pong with a Ping: it never ends."""
+    """Answers a Pong with a Ping, so the exchange never ends."""
 
     def receive(self, sender: Any, message: Any) -> None:
         answer = Pong(1) if isinstance(message, Ping) else Ping(1)
@@ -125,7 +125,7 @@ class Storm(Echo):
 
 
 class Spinning(Echo):
-    """Sets a timer of no length again and again."""
+    """Sets a zero-delay timer over and over."""
 
     def poke(self, number: int) -> None:
         self.ctx.after(0.0, lambda: self.poke(number))

@@ -1,4 +1,4 @@
-"""A local subject gives checks what they need, and errors the student's own lines."""
+"""`LocalSubject` exposes student code to checks and shows its lines in errors."""
 
 from __future__ import annotations
 
@@ -121,7 +121,7 @@ def test_answer_that_is_no_plain_value_is_refused() -> None:
 
 
 class Above:
-    """What an exercise begins with."""
+    """The base class that an exercise provides."""
 
     def apart(self, one: int, other: int) -> int:
         return one - other

@@ -1,4 +1,4 @@
-"""One error that fails everything is told once, and partial work is kept."""
+"""An error that fails every property is reported once; partial credit is kept."""
 
 from __future__ import annotations
 

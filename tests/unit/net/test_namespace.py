@@ -1,4 +1,4 @@
-"""Where a private network is refused, the sentence says what to change."""
+"""If a private network is denied, the error says what to change."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ DEBIAN = "kernel/unprivileged_userns_clone"
 
 @pytest.fixture
 def settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A folder of kernel settings of our own."""
+    """A temporary folder that replaces the kernel's sysctl settings."""
     (tmp_path / "kernel").mkdir()
     monkeypatch.setattr(private, "_SETTINGS", tmp_path)
     return tmp_path

@@ -1,4 +1,4 @@
-"""Blocks as the kernel's ring has them, made by hand."""
+"""Hand-built blocks in the format of the kernel's packet ring buffer."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Packets are named and timed by the note beside them, and read again on a change."""
+"""The metadata file supplies node names and times; a changed capture is reread."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""A balance claims what nodes and kernel said, and nothing that nobody said."""
+"""A balance reconciles only the counts that the nodes and the kernel reported."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def counted(sent: int, received: int) -> WireCount:
 
 
 def weighed(asked: dict[str, WireCount]) -> Balance:
-    """Weigh two datagrams from n00 to n01, of nodes that counted what `asked` says."""
+    """Balance two datagrams from n00 to n01 against the node counts in `asked`."""
     census = Census(packets=2, sent={"n00": 2}, received={"n01": 2})
     report = Report(2, 0, 0, 0, "", census)
     return weigh(report, dict.fromkeys(asked, counted(0, 0)), asked, {"n00", "n01"})

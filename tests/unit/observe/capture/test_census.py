@@ -1,4 +1,4 @@
-"""A census tells whose packets they are, and counts the bytes of streams once."""
+"""A census attributes packets to nodes and counts each stream byte once."""
 
 import struct
 

@@ -1,4 +1,4 @@
-"""What passed between two nodes can be read, packet by packet."""
+"""The traffic between two nodes can be displayed packet by packet."""
 
 from pathlib import Path
 

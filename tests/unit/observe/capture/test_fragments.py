@@ -1,4 +1,4 @@
-"""A datagram that was cut into packets is one message again, and is billed as one."""
+"""A fragmented datagram is reassembled and counted as one message."""
 
 import random
 import struct
@@ -22,7 +22,7 @@ A, B = ("127.1.0.1", 6881), ("127.1.0.2", 6881)
 
 
 def cut(datagram: bytes, number: int, size: int) -> list[bytes]:
-    """Return a datagram as packets that carry `size` bytes, a multiple of 8."""
+    """Split an IPv4 datagram into fragments of `size` bytes, a multiple of 8."""
     head, body = datagram[:20], datagram[20:]
     found = []
     for start in range(0, len(body), size):
@@ -115,7 +115,7 @@ V6 = ("2001:db8::1", 6881), ("2001:db8::2", 6881)
 
 
 def cut_6(datagram: bytes, number: int, size: int, before: bytes = b"") -> list[bytes]:
-    """Return a datagram on IPv6 as packets, with headers that the first one has."""
+    """Split an IPv6 datagram into fragments; `before` adds an options header."""
     head, carried, body = datagram[:40], datagram[6], datagram[40:]
     if before:
         carried, body = 60, bytes([carried]) + before + body

@@ -1,4 +1,4 @@
-"""Each layer's bytes are found on every link, and nothing is believed blindly."""
+"""Headers are parsed on every link type, and their fields are validated."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Every byte on the wire has a reason, and what has none is found."""
+"""The ledger accounts for every byte on the wire and reports any residue."""
 
 from pathlib import Path
 from typing import Any

@@ -1,4 +1,4 @@
-"""A datagram is found behind every ordinary link; of the others the name is told."""
+"""Datagrams are decoded on all common link types; unsupported types are named."""
 
 import struct
 from collections.abc import Callable
@@ -15,7 +15,7 @@ Wrap = Callable[[bytes], bytes]
 
 
 def kind(packet: bytes) -> bytes:
-    """Return what an Ethernet calls a packet of IP."""
+    """Return the EtherType of an IP packet."""
     return b"\x86\xdd" if packet[0] >> 4 == 6 else b"\x08\x00"
 
 
@@ -28,12 +28,12 @@ def ppp(packet: bytes) -> bytes:
 
 
 def ethernet(number: int) -> Wrap:
-    """Return what puts something of this number into a frame."""
+    """Return a function that wraps data in an Ethernet frame with this EtherType."""
     return lambda inside: bytes(12) + struct.pack("!H", number) + inside
 
 
 def labels(*numbers: int) -> Wrap:
-    """Return what puts labels of MPLS in front; the last one says that it is."""
+    """Return a function that prepends MPLS labels, the last marked bottom of stack."""
     last = len(numbers) - 1
     stack = b"".join(
         struct.pack("!I", number << 12 | (place == last) << 8 | 64)
@@ -45,7 +45,7 @@ def labels(*numbers: int) -> Wrap:
 def wifi(
     ways: int = 1, *, quality: bool = False, control: bool = False, filled: bool = False
 ) -> Wrap:
-    """Return what puts a packet into a frame of 802.11 that is data."""
+    """Return a function that wraps a packet in an 802.11 data frame."""
     head = bytes([0x88 if quality else 0x08, ways | control << 7]) + bytes(22)
     head += bytes(6) * (ways == 3) + bytes(2) * quality + bytes(4) * control
     head += bytes(-len(head) % 4) * filled
@@ -53,7 +53,7 @@ def wifi(
 
 
 def radio(flags: int, words: int = 1, *, has_time: bool = False) -> bytes:
-    """Return a header of radiotap with a time, if wanted, and flags."""
+    """Return a radiotap header with flags and an optional timestamp."""
     first = 2 | has_time | (words > 1) << 31
     more = [(place < words - 2) << 31 for place in range(words - 1)]
     fields = struct.pack(f"<{words}I", first, *more)
@@ -64,7 +64,7 @@ def radio(flags: int, words: int = 1, *, has_time: bool = False) -> bytes:
 
 
 def logged(order: str) -> Wrap:
-    """Return what netfilter's log puts around a packet, on a machine of that order."""
+    """Return a function that adds an NFLOG header in the given byte order."""
 
     def wrapped(packet: bytes) -> bytes:
         values = ((1, kind(packet) + bytes(2)), (10, b"prefix\0"), (9, packet))
@@ -162,7 +162,7 @@ def test_a_link_that_is_not_read_is_named(tmp_path: Path) -> None:
     "frame",
     [
         wifi()(V4).replace(b"\x08\x01", b"\x08\x41", 1),  # encrypted
-        b"\x48\x01" + bytes(22),  # says nothing
+        b"\x48\x01" + bytes(22),  # a null data frame
         b"\x80\x00" + bytes(60),  # a beacon
         b"\x08",
     ],

@@ -1,4 +1,4 @@
-"""Messages are found in datagrams and in streams, from the middle of one as well."""
+"""Messages are extracted from datagrams and streams, even when captured midstream."""
 
 from pathlib import Path
 from typing import Any

@@ -1,4 +1,4 @@
-"""Packets are the same to hold, whoever made their file."""
+"""`Packets` has the same interface for our captures and for other tools' files."""
 
 import struct
 
@@ -15,7 +15,7 @@ FRAMES = [frame(b"one"), frame(b"another")]
 
 @pytest.fixture
 def foreign(tmp_path):
-    """A pcap of the old kind, big-endian, in microseconds."""
+    """A classic pcap file: big-endian, with microsecond timestamps."""
     path = tmp_path / "foreign.pcap"
     whole = struct.pack(">IHHIIII", 0xA1B2C3D4, 2, 4, 0, 0, 65_535, 1)
     for number, one in enumerate(FRAMES):

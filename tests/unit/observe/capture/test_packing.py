@@ -1,4 +1,4 @@
-"""Frames that are made for a tap are what a kernel would have sent."""
+"""Frames synthesized for a tap match what a kernel would have sent."""
 
 import struct
 
@@ -31,7 +31,7 @@ def test_checksums_of_a_datagram_are_right(payload):
 
 
 def test_a_checksum_is_never_left_out():
-    # Zero would say that there is none: RFC 768.
+    # Zero would mean "no checksum" (RFC 768).
     for number in range(70_000 // 2):
         frame = datagram(HERE, THERE, struct.pack("!H", number), 1)
         assert frame[40:42] != b"\0\0"

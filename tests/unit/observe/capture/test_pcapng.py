@@ -1,4 +1,4 @@
-"""pcapng: what is written can be read, by us and by others."""
+"""Writing and parsing pcapng blocks."""
 
 import struct
 

@@ -1,4 +1,4 @@
-"""Files are read whatever their byte order and clock; what is damaged is kept."""
+"""Reading captures of any byte order or time resolution, including damaged ones."""
 
 import gzip
 import struct
@@ -21,7 +21,7 @@ def written(path: Path, data: bytes) -> Records:
 
 
 def gzipped(data: bytes) -> bytes:
-    return gzip.compress(data, mtime=0)  # or the names of tests change by the second
+    return gzip.compress(data, mtime=0)  # a fixed mtime keeps the test ids stable
 
 
 def packets(records: Records) -> list[bytes]:

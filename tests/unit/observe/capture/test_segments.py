@@ -1,4 +1,4 @@
-"""A stream is put together from late, doubled and missing segments, and it is told."""
+"""TCP reassembly of reordered, duplicate and missing segments, with their counts."""
 
 from p2pkit.observe.capture.streams import ROUND, Delivery, Direction
 

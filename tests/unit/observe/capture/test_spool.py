@@ -1,4 +1,4 @@
-"""A spool is a capture at every moment, wherever it was cut."""
+"""A spool file is a valid capture at all times, even if truncated."""
 
 import os
 
@@ -62,7 +62,7 @@ def test_a_spool_that_was_cut_keeps_every_whole_block(path):
 
 
 class Killed(Exception):
-    """Stands for the death of whoever finishes a file."""
+    """Simulates a crash of the process that is finalizing a file."""
 
 
 @pytest.mark.parametrize("after", range(1, 10))
