@@ -7,7 +7,7 @@ from tests.recorder import Recorder
 
 @pytest.fixture
 def recorders():
-    """Return a maker of recorders that looks after them when the test is over."""
+    """Return a factory of recorders; teardown checks them for unread messages."""
     made = []
 
     def make(*arguments, **named):
