@@ -1,4 +1,4 @@
-"""A sandbox for tests, with a protocol small enough to be seen at a glance."""
+"""Sandbox helpers for tests, with a minimal protocol."""
 
 from __future__ import annotations
 
@@ -43,13 +43,13 @@ class Node(Station):
 
 
 def protocol(body: str) -> str:
-    """A class whose `receive` is this."""
+    """Return the source of a protocol class whose `receive` has the given body."""
     return PROTOCOL.format(body=body.replace("\n", "\n        "))
 
 
 @contextmanager
 def sandbox_of(*sources: str, limits: Limits = LIMITS) -> Iterator[Sandbox]:
-    """A sandbox that has loaded these cells."""
+    """Yield a sandbox that has loaded the given cells."""
     cells = [Cell(n, f"cell {n}", text) for n, text in enumerate(sources, start=1)]
     with Sandbox([LAB, *imported(sources)], limits) as sandbox:
         sandbox.load(cells)

@@ -1,4 +1,4 @@
-"""Wireshark's dissectors as judges of a capture: what tests ask of tshark."""
+"""Helpers that check a capture with Wireshark's dissectors, through tshark."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ def tshark(path: Path, *options: str) -> list[str]:
 
 
 def fields(path: Path, which: str, *names: str, options: tuple[str, ...] = ()) -> Any:
-    """Return the values of some fields of each packet that a filter takes.
+    """Return the given fields of each packet that matches a display filter.
 
-    One dictionary a packet, from the name of a field to the list of its values.
+    Each packet is a dictionary from field name to a list of values.
     """
     wanted = [part for name in names for part in ("-e", name)]
     lines = tshark(path, *options, "-Y", which, "-T", "json", *wanted)
@@ -35,7 +35,7 @@ def fields(path: Path, which: str, *names: str, options: tuple[str, ...] = ()) -
 
 
 def complaints(path: Path, which: str, *options: str) -> list[str]:
-    """Return a line for each packet that is malformed, or that `which` takes."""
+    """Return a line for each packet that is malformed or matches filter `which`."""
     gate = f"_ws.malformed || ({which})"
     shown = ("frame.number", "frame.protocols", "_ws.expert.message")
     wanted = [part for name in shown for part in ("-e", name)]

@@ -1,4 +1,4 @@
-"""Whoever has p2pkit installed has fixtures, seeds as cases, and pages of evidence."""
+"""The pytest plugin provides fixtures, seed parametrization and failure reports."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def test_a_file_of_somebody_else_is_tested(pytester, monkeypatch):
     options = "--evidence=pages", "--seeds=4", "-Wignore", "--import-mode=importlib"
     result = pytester.runpytest_inprocess(*options)
 
-    result.assert_outcomes(passed=3, failed=3)  # two seeds say 4, and crash a node
+    result.assert_outcomes(passed=3, failed=3)  # two seeds send 4, crashing a node
     result.stdout.fnmatch_lines(["FAILED *test_cluster?seed3?*"])
     again = next(one for one in result.outlines if one.startswith("p2pkit test"))
     assert evidence.command_of(file, "trial", Path("pages")) in again

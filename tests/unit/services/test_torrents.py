@@ -1,4 +1,4 @@
-"""Content on disk: many files as one row of bytes, and nothing outside the folder."""
+"""Torrent storage maps files to one byte range and never escapes its folder."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from p2pkit.systems.bittorrent.service.torrents import (
 
 
 def quiet(size: int) -> None:
-    """Hear of progress."""
+    """Ignore a progress report."""
 
 
 @pytest.fixture
@@ -162,7 +162,7 @@ def test_blocks_in_any_order_are_read_back_and_reach_the_files(tmp_path: Path) -
 
 
 def test_an_error_of_the_writing_thread_is_raised(tmp_path: Path) -> None:
-    (tmp_path / "x").mkdir()  # in the file's way
+    (tmp_path / "x").mkdir()  # a directory where the file should be
     store = FileStore([File((), 1 << 20)], tmp_path / "x", is_part=True)
     for block in (*range(16), 40):
         store.write(block << 14, bytes(1 << 14))

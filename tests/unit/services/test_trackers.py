@@ -1,4 +1,4 @@
-"""When a peer announces again, and which trackers it may not ask."""
+"""When a peer re-announces, and which tracker URLs it may not contact."""
 
 import asyncio
 
@@ -62,7 +62,7 @@ def test_completed_is_sent_once_however_soon_the_peer_stops(turns, monkeypatch):
             running = asyncio.create_task(announcer.run(asyncio.Lock()))
             await started.wait()
             node.protocol.complete.finish(None)
-            for _ in range(turns):  # of the event loop
+            for _ in range(turns):  # event loop iterations
                 await asyncio.sleep(0)
             await announcer.stop(running)
 

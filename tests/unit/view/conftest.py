@@ -6,7 +6,7 @@ from p2pkit.core import Finished, Record, Step
 
 @pytest.fixture
 def overlay():
-    """Twelve nodes on a ring, one dead, one paused, and a foreign client."""
+    """Twelve nodes on a ring, one dead and one paused, plus an external client."""
     graph = nx.DiGraph()
     for i in range(12):
         state = {3: "dead", 5: "paused"}.get(i, "alive")

@@ -1,4 +1,4 @@
-"""Overlays as pictures get them, made of pairs of numbers."""
+"""Overlay graphs for drawing tests, built from pairs of node indexes."""
 
 import random
 
@@ -6,7 +6,7 @@ import networkx as nx
 
 
 def overlay_of_pairs(nodes, pairs, kind="neighbor", id_bits=160):
-    """Nodes n00, n01, ... with random ids, and one edge a pair."""
+    """Return nodes n00, n01, ... with random ids, and one edge per pair."""
     graph = nx.DiGraph()
     rng = random.Random(f"{nodes}/{id_bits}")
     width = max(2, len(str(nodes - 1)))

@@ -1,4 +1,4 @@
-"""Colors of message types stay apart for readers with red-green color blindness."""
+"""Message colors stay distinguishable for readers with red-green color blindness."""
 
 import itertools
 

@@ -1,4 +1,4 @@
-"""Diagrams are well-formed SVG, keep their parts on the card, and reject typos."""
+"""Diagrams are well-formed SVG, stay within their canvas, and reject typos."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from p2pkit.view.diagrams import Diagram, beside, fields, graph, ring, sequence
 
 
 def texts(diagram: Diagram) -> dict[str, tuple[float, float]]:
-    """Return the position of each text on the card."""
+    """Return the position of each text on the canvas."""
     group = ET.fromstring(diagram.svg())[1]
     dx, dy = map(float, re.findall(r"-?\d+", group.attrib["transform"]))
     return {

@@ -215,7 +215,7 @@ def test_names_sort_as_people_do():
     assert sorted(["n10", "n2", "n1"], key=natural) == ["n1", "n2", "n10"]
 
 
-# --- a layout that lasts ----------------------------------------------------------
+# --- incremental layout -----------------------------------------------------------
 
 
 @pytest.mark.parametrize("layout", [None, *LAYOUTS])

@@ -1,4 +1,4 @@
-"""Whatever a node is called, pictures are well-formed and show the name as it is."""
+"""Pictures are well-formed and show node names literally, whatever they contain."""
 
 from xml.etree import ElementTree
 

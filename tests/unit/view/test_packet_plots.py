@@ -30,7 +30,7 @@ def close_figures():
 
 @pytest.fixture
 def packets(tmp_path: Path) -> Packets:
-    """Three questions of one node, an answer, and a segment; one a second."""
+    """Three queries from one node, a reply and a TCP segment, one per second."""
     file = tmp_path / "some.pcap"
     sent = [files.udp(PING, A, B), files.udp(REPLY, B, A), files.udp(PING, A, C),
             files.udp(PING, A, C), files.tcp(source=B, to=C)]  # fmt: skip

@@ -36,7 +36,7 @@ class Heard(Event, frozen=True):
 
 
 def rumor(graph, tellings):
-    """A rumor that n00 began; `tellings` are pairs of numbers, one a second."""
+    """Return a rumor's trace from n00; `tellings` are index pairs, one per second."""
     names = list(graph)
     host = {name: graph.nodes[name]["address"].split(":")[0] for name in graph}
     records = [Record(0.0, names[0], Heard(b"r", None))]

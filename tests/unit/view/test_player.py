@@ -1,4 +1,4 @@
-"""A capture is played as a live view plays a cluster, and its edges tell packets."""
+"""A capture is replayed like a live cluster, and each edge lists its packets."""
 
 from pathlib import Path
 
@@ -23,7 +23,7 @@ ONE, TWO, THREE = (f"127.1.0.{i}:1" for i in (1, 2, 3))
 
 @pytest.fixture
 def packets(tmp_path: Path) -> Packets:
-    """A question, its answer, and one more question; one a second."""
+    """A query, its reply and another query, one per second."""
     file = tmp_path / "some.pcap"
     sent = [files.udp(PING, A, B), files.udp(REPLY, B, A), files.udp(PING, A, C)]
     file.write_bytes(files.pcap(sent, link=101))

@@ -39,7 +39,7 @@ def flight(at_s, source, target, took_s=0.01, lost="", said="hi"):
 
 
 class Window:
-    """What `space_time` takes of a cluster's window."""
+    """A stub with the attributes that `space_time` reads from a cluster's window."""
 
     def __init__(self, flights, let_go=0):
         self.flights, self.let_go = flights, let_go

@@ -1,4 +1,4 @@
-"""A view's commands: what they do, which arguments they accept, and who answers."""
+"""The live view's commands: their effects, argument validation and replies."""
 
 import json
 import queue
@@ -18,7 +18,7 @@ from tests.sim.test_rewind import run_cell, state
 
 
 class Hands:
-    """A session without its threads, and without a browser."""
+    """Runs commands on a session without its threads or a browser."""
 
     def __init__(self, cluster):
         self.session = Session(cluster, None, Settings())

@@ -1,4 +1,4 @@
-"""`watch` where nobody can click: a still, shown once, with the calls of a view."""
+"""Without an interactive front end, `watch` shows one static picture, same API."""
 
 import json
 import re
@@ -80,7 +80,7 @@ def test_a_view_has_no_other_attributes(overlay):
 
 
 def run(*cells):
-    """Run cells as nbval and nbconvert do, every warning shown; return the book."""
+    """Run cells as nbval and nbconvert do, with all warnings; return the notebook."""
     pytest.importorskip("ipykernel")
     import nbformat
     from nbclient import NotebookClient

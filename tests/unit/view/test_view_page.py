@@ -1,4 +1,4 @@
-"""The page's server: whom it answers, what it refuses, how it ends."""
+"""The live view's HTTP server: authentication, request validation and shutdown."""
 
 import http.client
 import json

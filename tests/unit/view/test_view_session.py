@@ -1,4 +1,4 @@
-"""A session tells every port the same, and a late one all there is."""
+"""A session sends all clients the same updates, and late ones the full state."""
 
 import json
 import threading
@@ -16,7 +16,7 @@ from p2pkit.view.session import ENDED, Session
 
 
 class Ear:
-    """A port that keeps what it hears."""
+    """A fake client that records the messages it receives."""
 
     def __init__(self):
         self.heard, self._news = [], threading.Condition()

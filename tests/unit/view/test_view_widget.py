@@ -1,4 +1,4 @@
-"""The widget without a browser: traits, messages, and the still beside it."""
+"""The widget without a browser: traits, messages and the static fallback picture."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""Places and forces, by hand and under peers that claim all that may be claimed."""
+"""Vivaldi coordinates and forces, checked by hand and against adversarial peers."""
 
 import random
 from math import dist, inf, nan
@@ -59,7 +59,7 @@ def test_one_measurement_is_as_in_figure_3_of_the_paper():
     node.coordinate = Coordinate((0.1, 0.0), 0.01, 0.4)
     other = Coordinate((0.0, 0.0), 0.01, 0.6)
 
-    node.observe(other, 0.2)  # expected were 0.12; weight 0.4 of 1.0
+    node.observe(other, 0.2)  # predicted RTT 0.12; weight 0.4 of 1.0
 
     assert node.coordinate.vector == pytest.approx((0.1 + 0.25 * 0.4 * 0.08, 0.0))
     assert node.coordinate.error == pytest.approx(0.1 * 0.08 / 0.2 + 0.9 * 0.4)
@@ -93,7 +93,7 @@ def test_gravity_pulls_by_the_square_of_the_distance():
     node.coordinate = Coordinate((15.0, 0.0), 1e-5, 0.5)
     other = Coordinate((15.0, 1.0), 1e-5, 0.5)
 
-    node.observe(other, raw_distance_s(node.coordinate, other))  # the spring is slack
+    node.observe(other, raw_distance_s(node.coordinate, other))  # no spring force
 
     assert node.coordinate.vector[0] == pytest.approx(15.0 - 0.01, abs=1e-6)
 

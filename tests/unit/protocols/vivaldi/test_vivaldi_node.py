@@ -1,4 +1,4 @@
-"""One node and the test as all of its peers; all of it over the wire."""
+"""One Vivaldi node, with the test as its peers; messages go through the codec."""
 
 import msgspec
 import pytest
@@ -24,7 +24,7 @@ GOLDEN = [
 
 
 class One:
-    """A node with a view of eight peers, and what they may do to it."""
+    """A node with a view of eight peers, and helpers that act as those peers."""
 
     def __init__(self, recorders, **settings):
         self.ctx = recorders(codec=Vivaldi.codec)
@@ -77,7 +77,7 @@ def test_each_round_a_peer_of_the_view_is_pinged(one):
     one.ctx.advance(100 * one.node.config.round_s)
 
     asked = [to for to, _ in one.ctx.take_all(Ping)]
-    assert len(asked) in (98, 99, 100)  # the first round begins within two
+    assert len(asked) in (98, 99, 100)  # start delay is under two rounds
     assert set(asked) == set(PEERS)
 
 
